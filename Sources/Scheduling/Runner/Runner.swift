@@ -2,12 +2,12 @@
 //
 // Theory of operation
 //
-//   One thread polls the control socket, its clients, signals, and a pidfd for each launch. Orders go to a
-//   placer (Placing), which assigns instances to this host. InstanceSupervisor decides when each is started,
+//   One thread polls the control socket, its clients, signals, and a pidfd for each launcher. Deployment orders go to a
+//   placer (`Placing`), which assigns instances to this host. InstanceSupervisor decides when each is started,
 //   checked and stopped. Only the runner changes the supervisor; components get a copy, and report back
 //   through results or callbacks.
 //
-//   Launches run in their own sessions and survive the runner. The next runner adopts them from their
+//   Launchers run in their own sessions and survive the runner. The next runner adopts them from their
 //   records, but can't get their exit codes, because it isn't their parent.
 
 import CLinuxShims
@@ -27,7 +27,7 @@ package final class Runner {
     var supervisor = InstanceSupervisor()
     var timetable = Timetable()
     private var clock = ClockWatch()
-    /// The placer for the orders of this host alone.
+    /// The placer (scheduler) for this host's local deployment orders.
     let own: Placing
     /// The placer for the domain's orders, or nil if this host isn't in a domain.
     var placing: Placing?
@@ -61,7 +61,7 @@ package final class Runner {
     private var shouldExit = false
     /// When an idle runner exits; nil while it manages a workload or serves a client.
     private var idleUntil: MonotonicTime?
-    /// When to return unused memory to the system, or nil if that is done.
+    /// When to return unused memory to the system; nil if that was already done.
     private var trimMemoryAt: MonotonicTime?
 
     /// - Parameters:
@@ -99,7 +99,7 @@ package final class Runner {
         poller.watch(signals, as: .signals)
     }
 
-    // MARK: The loop
+    // MARK: Event loop
 
     /// Runs until no workload is managed or the runner is asked to exit. Programs keep running.
     package func run() {
@@ -187,7 +187,7 @@ package final class Runner {
         return until <= now
     }
 
-    /// The earliest timer, excluding the domain's timers, which heartbeats postpone.
+    /// Returns the earliest timer, excluding the domain placer's timers, which heartbeats postpone.
     private func nextDeadline(at now: MonotonicTime) -> MonotonicTime? {
         let times = [
             supervisor.next, programStops.next, own.next, nextScheduled(at: now), sampler.next, idleUntil,
@@ -208,7 +208,7 @@ package final class Runner {
             relay.isBacklogged && relay.token != nil ? now + .milliseconds(100) : nil
         let next = [due, placing?.next, placing?.beatsAt, trimMemoryAt, retryAt].compactMap { $0 }.min()
         let left: MonotonicTime.Duration? = next.map { $0 - now }
-        // A timer's work maps megabytes of code again, which a long wait doesn't need.
+        // Release memory before a long wait, because handling a timer pages in megabytes of code that an idle runner doesn't need.
         if isOver || trimMemoryAt == nil && left.map({ $0 > .seconds(5) }) != false {
             launch.platform.releaseMemory()
         }
@@ -227,7 +227,8 @@ package final class Runner {
                 if !recovery.handleSignal(signal) { isExitRequested = true }
             }
             guard isExitRequested else { return }
-            // If only the runner ends, the next one takes over. When the host shuts down, there is no next one.
+            // If only the runner is stopped, it exits and leaves the workloads to the next runner. If the host is shutting down,
+            // there is no next runner, so stop them.
             if !shutdown.isActive, HostShutdown.isNear {
                 shutdown.begin(supervisor, placing, at: MonotonicTime.current())
             } else {

@@ -1,4 +1,4 @@
-// The operations of a runner that a simulator can't answer as system calls. fork(2) returns twice, and execve(2) doesn't return.
+// The runner's operations that a simulator can't intercept as system calls, because fork(2) returns twice and execve(2) doesn't return.
 
 import CLinuxShims
 import Glibc
@@ -14,9 +14,9 @@ package enum RunnerChild {
 }
 
 package protocol RunnerPlatform {
-    /// Returns nil and sets errno if the process can't be started.
+    /// Starts a child process. Returns nil and sets errno on failure.
     ///
-    /// - Parameter execute: turns a forked copy of the runner into that child.
+    /// - Parameter execute: runs in the forked process, and executes the child's program.
     func start(_ child: RunnerChild, execute: () -> Never) -> pid_t?
 
     /// Returns unused memory to the system.

@@ -1,4 +1,4 @@
-// The process of mesh-runner: its arguments, how it detaches, and the lock that allows only one runner.
+// The entry point of mesh-runner: parses its arguments, detaches, and takes the lock that allows only one runner.
 
 import CLinuxShims
 import Glibc
@@ -28,16 +28,20 @@ package enum RunnerProgram {
 
     // MARK: Serving
 
-    /// - Parameter ready: gets a byte once `mesh` can ask, and whoever waits there sees the log no more.
+    /// Runs the runner, and returns the process's exit code.
+    ///
+    /// - Parameter ready: a pipe that receives one byte once a runner accepts requests. From then on, this runner logs to its
+    ///   file instead of the waiting parent's stderr.
     private static func serve(ready: Int32?) -> Int32 {
-        // A runner that `mesh` has started would pass that command's label on to its preparation steps.
+        // Leave the security profile inherited from `mesh`, because the runner would otherwise pass it on to its preparation steps.
         SecurityModule.leaveGrantingProfile()
-        // Not in /run/user, which goes with the user's last session.
+        // Never use /run/user, because it is removed when the user's last session ends.
         let paths = MeshPaths.of(isUsable: { _ in false })
         do throws(RunnerFailure) {
             try makeOwnDirectory(paths.state)
             try makeOwnDirectory(paths.runtime)
-            // From here on its directory leads everybody of this user to the same runtime directory.
+            // Resolve the session's paths first, because once the runner's directory exists, all of this user's processes resolve
+            // to the runner's runtime directory.
             let session = MeshPaths.of(isUsable: { Directory.isPrivate($0) })
             try makeOwnDirectory(paths.runnerDirectory)
             guard let lock = try lock(paths) else {
@@ -78,7 +82,8 @@ package enum RunnerProgram {
         return Runner(files: files, launch: launch, listener: listener, signals: signals, log: log)
     }
 
-    /// Held until this process ends, and by launches that are just beginning. Nil where another runner serves.
+    /// Takes the runner's lock, or returns nil if another runner is serving. The lock is held until this process exits, and
+    /// briefly by launchers that are being started.
     package static func lock(_ paths: MeshPaths) throws(RunnerFailure) -> Int32? {
         let lock = open(paths.runnerLock, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0o600)
         guard lock >= 0 else { throw RunnerFailure("cannot create \(paths.runnerLock)", code: errno) }
@@ -119,9 +124,9 @@ package enum RunnerProgram {
         return mesh_signal_descriptor(&signals)
     }
 
-    // MARK: The background
+    // MARK: Running in the background
 
-    /// Exits once a runner serves, or with the error that prevented it.
+    /// Starts the runner in the background. This process exits once a runner accepts requests, or with the error that prevented it.
     private static func detach() -> Never {
         var ends: [Int32] = [-1, -1]
         guard pipe(&ends) == 0 else { exit(failure) }
@@ -141,7 +146,7 @@ package enum RunnerProgram {
         exit(byte == 1 ? 0 : failure)
     }
 
-    /// As after a login, regardless of the limits of the process that started the runner.
+    /// The resource limits and priority of a detached runner: those after a login, regardless of the process that started it.
     private static let standing = mesh_standing(
         open_files: 1024, address_space: .max, data: .max, file_size: .max, processor_seconds: .max,
         processes: .max, nice: 0)
@@ -158,7 +163,8 @@ package enum RunnerProgram {
         logPath = path
     }
 
-    /// Nil while standard error is somebody else's. The runner has one thread.
+    /// The path of the log file, or nil while standard error is still the inherited one. Unsynchronized access is safe because
+    /// the runner has one thread.
     private nonisolated(unsafe) static var logPath: String?
 
     private static func printError(_ text: String) {
@@ -166,7 +172,7 @@ package enum RunnerProgram {
         _ = write(2, line, line.count)
     }
 
-    /// A line of the log, with its time.
+    /// Writes a timestamped line to the log, rotating the log if it is too large.
     private static func note(_ text: String) {
         var status = stat()
         if let logPath, fstat(2, &status) == 0, status.st_size > Limits.runnerLogBytesMaximum {

@@ -7,15 +7,15 @@ import Orders
 import Primitives
 import Workloads
 
-/// A configuration, and which keys its file names; the others have their defaults.
+/// A compiled configuration, and the keys that its file sets explicitly. All other keys have their defaults.
 package struct CompiledConfiguration {
     @Boxed package private(set) var configuration: WorkloadConfiguration
     package let keys: Set<String>
     /// Warnings about valid entries that may not mean what their author thinks.
     package let notes: [ConfigurationProblem]
-    /// The line of each entry of egress.
+    /// The line number of each `egress` entry.
     package let egressLines: [Int]
-    /// The line of the schedule.
+    /// The line number of the `schedule` key.
     package let scheduleLine: Int
 }
 
@@ -26,13 +26,15 @@ package struct ConfigurationCompiler {
     private var named: Set<String> = []
     private var problems: [ConfigurationProblem] = []
     private var notes: [ConfigurationProblem] = []
-    /// The lines of each key's entries, for what `contradictions()` finds.
+    /// The line numbers of each key's entries, used to locate the problems that `contradictions()` finds.
     private var lines: [String: [Int]] = [:]
 
+    /// Compiles a workload's config file.
+    ///
     /// - Parameters:
     ///   - bytes: the file's content.
-    ///   - file: its name, for the error's text.
-    ///   - trustDomain: this host's; without it, a name of three parts is refused.
+    ///   - file: the file's name, for error messages.
+    ///   - trustDomain: this host's trust domain. Without it, three-part names are rejected.
     package static func compile(
         _ bytes: [UInt8], file: String, trustDomain: String? = nil
     ) throws(ConfigurationFailure) -> CompiledConfiguration {
@@ -123,7 +125,9 @@ package struct ConfigurationCompiler {
         return configuration
     }
 
-    /// - Parameter line: of the file's first key, for what belongs to no entry.
+    /// Converts a contradiction into a problem at the line of the offending entry.
+    ///
+    /// - Parameter line: the line of the file's first key, used if the contradiction belongs to no entry.
     private func problem(
         _ contradiction: WorkloadConfiguration.Contradiction, in line: Int
     ) -> ConfigurationProblem {
@@ -153,7 +157,7 @@ package struct ConfigurationCompiler {
     ) {
         let names = ConfigurationNames(namespace: namespace, trustDomain: trustDomain)
         switch key.form {
-        // These were read before all others.
+        // These keys were already read, before all others.
         case .schema, .workload, .namespace: break
         case .command:
             let words = command(value, key.name)
@@ -225,7 +229,7 @@ package struct ConfigurationCompiler {
         return texts.map { YAMLValue(content: .text($0, isPlain: false), line: items[0].line) }
     }
 
-    /// Adds one entry of a list.
+    /// Parses one entry of a list-valued key, and adds it to `configuration`.
     private static func add(
         _ item: YAMLValue, of key: ConfigurationKey, _ names: ConfigurationNames,
         to configuration: inout WorkloadConfiguration
@@ -286,7 +290,7 @@ package struct ConfigurationCompiler {
     }
 }
 
-// MARK: - Shapes
+// MARK: - Reading lists and mappings
 
 extension ConfigurationCompiler {
     /// Records the problem and returns nil if `body` fails.
@@ -300,7 +304,7 @@ extension ConfigurationCompiler {
         }
     }
 
-    /// The entries of a list, or one alone that needs no brackets.
+    /// Returns the entries of a list. A single value without brackets is treated as a list of one.
     private mutating func items(_ value: YAMLValue, _ key: ConfigurationKey) -> [YAMLValue] {
         if case .list(let items) = value.content { return items }
         // Ports and names contain no spaces, so a space means several entries on one line.
@@ -321,7 +325,7 @@ extension ConfigurationCompiler {
         return []
     }
 
-    /// The entries of a mapping, or of a list of mappings.
+    /// Returns the entries of `programs`, which is a mapping or a list of mappings.
     private mutating func programs(_ value: YAMLValue) -> [(key: YAMLValue, value: YAMLValue)] {
         switch value.content {
         case .mapping(let pairs): return pairs
@@ -335,7 +339,7 @@ extension ConfigurationCompiler {
         }
     }
 
-    /// The values by key, where keys are known; unknown ones become problems.
+    /// Returns the values of the known keys, and records a problem for each unknown key.
     private mutating func keyed(
         _ pairs: [(key: YAMLValue, value: YAMLValue)], known: [String], what: String
     ) throws(ConfigurationProblem) -> [String: YAMLValue] {
@@ -376,7 +380,7 @@ extension ConfigurationCompiler {
                 return word
             }.map { words.append(($0, item.line)) }
         }
-        // To an image's entrypoint, often a shell, these are arguments.
+        // Don't warn about shell syntax in an image's `command`, whose words are arguments to the entrypoint, often a shell.
         if key == "entrypoint" || !named.contains("image") { notes += ShellText.notes(command: words) }
         return words.map(\.word)
     }

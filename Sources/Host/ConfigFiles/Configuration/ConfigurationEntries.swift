@@ -1,10 +1,11 @@
-// The entries of a config file's lists, and the plain values inside them.
+// Parses the entries of a config file's lists, and the scalar values inside them.
 
 import HostSupport
 import Workloads
 
 extension ConfigurationCompiler {
-    /// `{port: 8080, protocol: tcp}`, whose port may itself say `8080/tcp`; with `to`, the program's own port.
+    /// Parses a `serves` entry such as `{port: 8080, protocol: tcp}`. The port may also be written `8080/tcp`, and `to` gives the
+    /// program's own port.
     static func servicePort(
         _ pairs: [(key: YAMLValue, value: YAMLValue)], line: Int
     ) throws(ConfigurationProblem) -> (port: ServicePort, target: UInt16?, http: HTTPProtocol?) {
@@ -36,7 +37,8 @@ extension ConfigurationCompiler {
         return (ServicePort(parsed.port, flowProtocol), target, http)
     }
 
-    /// `{port: 50000-50100, protocol: udp}`, as a text; nil for one port.
+    /// Converts an entry such as `{port: 50000-50100, protocol: udp}` to its string form. Returns nil unless the entry is a plain
+    /// port range.
     static func portRange(_ pairs: [(key: YAMLValue, value: YAMLValue)]) throws(ConfigurationProblem)
         -> String?
     {
@@ -49,7 +51,7 @@ extension ConfigurationCompiler {
         return range + "/" + (try text(named, "protocol"))
     }
 
-    /// `{channels: orders.*, to: billing}`, as a text.
+    /// Converts an entry such as `{channels: orders.*, to: billing}` to its string form.
     static func channels(
         _ pairs: [(key: YAMLValue, value: YAMLValue)], _ key: ConfigurationKey, line: Int
     ) throws(ConfigurationProblem) -> String {
@@ -64,7 +66,7 @@ extension ConfigurationCompiler {
         return try text(channels, "channels") + "@" + (who ?? "*")
     }
 
-    /// `{port: 443, to: 8443, from: [192.0.2.0/24], proxy: v2}`, as the one text that says the same.
+    /// Converts a `publish` entry such as `{port: 443, to: 8443, from: [192.0.2.0/24], proxy: v2}` to the equivalent string form.
     static func publication(
         _ pairs: [(key: YAMLValue, value: YAMLValue)], line: Int
     ) throws(ConfigurationProblem) -> String {
@@ -96,19 +98,19 @@ extension ConfigurationCompiler {
         return place
     }
 
-    /// `{name: [example.com, www.example.com], port: 8080}`, as the one text that says the same.
+    /// Converts a site entry such as `{name: [example.com, www.example.com], port: 8080}` to the equivalent string form.
     static func site(_ pairs: [(key: YAMLValue, value: YAMLValue)]) throws(ConfigurationProblem) -> String {
         var fields: [(key: String, text: String)] = []
         for (name, value) in pairs {
             let key = try text(name, "site")
-            // An empty list is refused: `from: []` must not let everybody in.
+            // An empty list is passed on as a value and so rejected, because `from: []` must not admit everybody.
             let items = if case .list(let list) = value.content, !list.isEmpty { list } else { [value] }
             for item in items { fields.append((key, try text(item, key))) }
         }
         return Site.text(of: fields)
     }
 
-    /// `{from: client, ports: [8080], requests: ["GET /items/*"]}`
+    /// Parses an `accepts` entry such as `{from: client, ports: [8080], requests: ["GET /items/*"]}`.
     static func accept(
         _ pairs: [(key: YAMLValue, value: YAMLValue)], line: Int, _ names: ConfigurationNames
     ) throws(ConfigurationProblem) -> WorkloadConfiguration.Accept {
@@ -128,7 +130,7 @@ extension ConfigurationCompiler {
             ports: ports, requests: try values["requests"].map(requests) ?? [])
     }
 
-    /// A list of request rules, or one alone.
+    /// Parses a list of request rules, or a single rule.
     private static func requests(_ value: YAMLValue) throws(ConfigurationProblem) -> [RequestRule] {
         let items: [YAMLValue] = if case .list(let list) = value.content { list } else { [value] }
         var texts: [String] = []
@@ -145,7 +147,7 @@ extension ConfigurationCompiler {
         return try value.checked { () throws(ConfigurationError) in try RequestRule.list(texts) }
     }
 
-    /// A list of ports, or one alone.
+    /// Parses a list of ports, or a single port.
     package static func ports(_ value: YAMLValue) throws(ConfigurationProblem) -> [UInt16] {
         let items: [YAMLValue]
         if case .list(let list) = value.content { items = list } else { items = [value] }
@@ -167,7 +169,7 @@ extension ConfigurationCompiler {
     }
 }
 
-// MARK: - Plain values
+// MARK: - Scalar values
 
 extension ConfigurationCompiler {
     package static func uniqueKeys(
@@ -176,7 +178,7 @@ extension ConfigurationCompiler {
         var values: [String: YAMLValue] = [:]
         for (key, value) in pairs {
             guard case .text(let name, _) = key.content, known.contains(name) else {
-                // A node's `seeds` aren't a workload's `needs`.
+                // Suggest no spelling correction for a node config's key, so that `seeds` isn't taken for a typo of `needs`.
                 let isNodes = NodeConfigurationKey.all.contains { $0.name == key.text }
                 let near = (isNodes ? nil : key.text).flatMap { word in
                     Spelling.nearest(to: word, among: known)
@@ -224,13 +226,13 @@ extension ConfigurationCompiler {
 }
 
 extension YAMLValue {
-    /// Whether it is `client: 8080`, where `client:8080` is meant.
+    /// Whether the value is a mapping such as `client: 8080`, where the string `client:8080` was meant.
     var isNameAndPort: Bool {
         guard let (name, port) = pair, UInt16(port) != nil else { return false }
         return Spelling.nearest(to: name, among: ["from", "ports"]) == nil
     }
 
-    /// The two texts of `db: 5432`, or of `{host: db, port: 5432}`, where nothing else is in the mapping.
+    /// The name and the port of a mapping such as `db: 5432` or `{host: db, port: 5432}`; nil if the mapping has other entries.
     fileprivate var pair: (String, String)? {
         guard case .mapping(let pairs) = content else { return nil }
         let texts = pairs.compactMap { pair in
@@ -243,7 +245,7 @@ extension YAMLValue {
         return (texts[0].1, texts[1].1)
     }
 
-    /// Gives an error of the grammar this value's line.
+    /// Runs `body`, and converts a parse error into a problem at this value's line.
     package func checked<T>(
         _ body: () throws(ConfigurationError) -> T
     ) throws(ConfigurationProblem) -> T {

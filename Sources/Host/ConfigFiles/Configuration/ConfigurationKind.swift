@@ -1,14 +1,14 @@
 import Primitives
 import SidecarProtocol
 
-/// Which of the config files a file is, by its keys.
+/// The kind of a config file, determined from its keys.
 package enum ConfigurationKind {
     case workload
     case node
     case policy
     case alerts
 
-    /// An unreadable file counts as a workload's config, whose compiler reports the error.
+    /// Determines the kind of a file. A file that can't be parsed is treated as a workload's config, whose compiler reports the error.
     package init(_ bytes: [UInt8]) {
         let plain = SavedText.withPlainSpaces(bytes) ?? bytes
         guard let root = try? YAMLDocument.read(plain, atMost: Limits.policyBytesMaximum),

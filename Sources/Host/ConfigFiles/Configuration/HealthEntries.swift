@@ -1,4 +1,4 @@
-// `health:` in a config file.
+// Parses the `health:` key of a config file.
 
 import HostSupport
 import Primitives
@@ -10,7 +10,8 @@ extension ConfigurationCompiler {
         "disable",
     ]
 
-    /// A text, a command's words, or a mapping with docker's keys. Nil for none.
+    /// Parses a health check given as a string, a list of command words, or a mapping with Docker's keys. Returns nil if the
+    /// check is disabled.
     static func healthCheck(_ value: YAMLValue) throws(ConfigurationProblem) -> HealthCheck? {
         switch value.content {
         case .text:
@@ -31,7 +32,7 @@ extension ConfigurationCompiler {
     private static func healthCheck(
         _ pairs: [(key: YAMLValue, value: YAMLValue)], line: Int
     ) throws(ConfigurationProblem) -> HealthCheck? {
-        // Docker writes start_period.
+        // Accept underscores in keys, because Docker writes `start_period`.
         let dashed = pairs.map { pair -> (key: YAMLValue, value: YAMLValue) in
             guard case .text(let name, let isPlain) = pair.key.content, name.contains("_") else {
                 return pair

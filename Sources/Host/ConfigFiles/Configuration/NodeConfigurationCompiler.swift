@@ -10,9 +10,11 @@ package struct NodeConfigurationCompiler {
 
     private var problems: [ConfigurationProblem] = []
 
+    /// Compiles a node's config file.
+    ///
     /// - Parameters:
     ///   - bytes: the file's content.
-    ///   - file: its name, for the error's text.
+    ///   - file: the file's name, for error messages.
     package static func compile(
         _ bytes: [UInt8], file: String
     ) throws(ConfigurationFailure) -> NodeConfiguration {

@@ -1,4 +1,4 @@
-// The plain values of a policy file and of the commands that change a policy.
+// Parses the scalar values of a policy file and of the commands that change a policy.
 
 import HostSupport
 import Identity
@@ -7,7 +7,7 @@ import SidecarProtocol
 import Workloads
 
 package enum PolicyGrammar {
-    /// `90s`, `10m`, `2h` or `7d`.
+    /// Parses a duration such as `90s`, `10m`, `2h` or `7d`.
     package static func duration(_ text: String) throws(ConfigurationError) -> MonotonicTime.Duration {
         let units: [String: Double] = ["s": 1_000, "m": 60_000, "h": 3_600_000, "d": 86_400_000]
         guard text.dropLast().allSatisfy(\.isNumber),
@@ -29,7 +29,7 @@ package enum PolicyGrammar {
         return text
     }
 
-    /// Both parts of a name, each possibly `*`.
+    /// Parses a `namespace/name` pattern. Both parts are required, and each may be `*`.
     package static func pattern(
         _ text: String, trustDomain: String?
     ) throws(ConfigurationError) -> IdentityPattern {
@@ -89,7 +89,7 @@ package enum PolicyGrammar {
         }
     }
 
-    /// Gives a grammar error the exit code of a usage error.
+    /// Runs `body`, and converts a parse error into a command error with the usage exit code.
     package static func stated<Value>(
         _ body: () throws(ConfigurationError) -> Value
     ) throws(CommandError) -> Value {
@@ -99,7 +99,7 @@ package enum PolicyGrammar {
     }
 }
 
-// MARK: - Values of a file
+// MARK: - Parsing YAML values
 
 extension PolicyGrammar {
     /// Parses the name of an enumeration's case.
@@ -133,7 +133,7 @@ extension PolicyGrammar {
         return items
     }
 
-    /// A list, or a single value instead of one with one entry.
+    /// Returns the entries of a non-empty list. A single value is treated as a list of one.
     package static func oneOrMore(
         _ value: YAMLValue, _ key: String, atMost maximum: Int
     ) throws(ConfigurationProblem) -> [YAMLValue] {
@@ -157,7 +157,7 @@ extension PolicyGrammar {
         return try ConfigurationCompiler.uniqueKeys(pairs, known: known, what: what)
     }
 
-    /// `2026-01-31T12:00:00Z`, of whole seconds.
+    /// Parses a UTC time in whole seconds, such as `2026-01-31T12:00:00Z`.
     package static func time(_ value: YAMLValue, _ key: String) throws(ConfigurationProblem) -> WallTime {
         let text = try ConfigurationCompiler.text(value, key)
         guard let seconds = WallTime.seconds(rfc3339: text), seconds >= 0 else {

@@ -1,11 +1,11 @@
-// `programs:` in a config file.
+// Parses the `programs:` key of a config file.
 
 import HostSupport
 import Identity
 import Workloads
 
 extension ConfigurationCompiler {
-    /// `worker: python3 worker.py`, `worker: [python3, worker.py]` or `worker: {command: …}`.
+    /// Parses a program given as `worker: python3 worker.py`, `worker: [python3, worker.py]` or `worker: {command: …}`.
     static func program(
         _ name: YAMLValue, _ value: YAMLValue
     ) throws(ConfigurationProblem) -> WorkloadProgram {
@@ -52,12 +52,12 @@ extension ConfigurationCompiler {
         return program
     }
 
-    /// The entries of a list, or one alone.
+    /// Returns the entries of a list, or a single value as a list of one.
     private static func texts(_ value: YAMLValue) -> [YAMLValue] {
         if case .list(let items) = value.content { items } else { [value] }
     }
 
-    /// Reads a program's image settings with the table rows of the workload's own keys.
+    /// Reads a program's image settings, using the parsers of the workload-level keys with the same names.
     private static func readImage(
         _ values: [String: YAMLValue], of program: YAMLValue, into result: inout WorkloadProgram
     ) throws(ConfigurationProblem) {
@@ -109,7 +109,7 @@ extension ConfigurationCompiler {
         return variables
     }
 
-    /// `{NAME: value}`, or docker's other form, `[NAME=value]`: as `NAME=value`, each with its line.
+    /// Parses `{NAME: value}` or Docker's list form `[NAME=value]`, and returns `NAME=value` strings with their line numbers.
     static func pairs(
         _ value: YAMLValue, _ key: String
     ) throws(ConfigurationProblem) -> [(text: String, line: Int)] {

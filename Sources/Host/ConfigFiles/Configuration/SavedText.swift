@@ -1,19 +1,19 @@
-// Handles the invisible characters that editors and web pages add to a file.
+// Handles text encodings and the invisible characters that editors and web pages add to a file.
 //
 // Theory of operation
 //
-//   The encoding is found as YAML 1.2 §5.2 has it, by the byte-order mark or the zero bytes about the first
-//   character. What has neither is UTF-8, or refused.
+//   The encoding is detected as in YAML 1.2 §5.2, from the byte-order mark or the zero bytes around the first
+//   character. A file with neither must be UTF-8.
 //
-//   A no-break space looks like a space and is none to YAML. Inside a text it may be meant, so that a file is first
-//   read as it stands. Only where that fails is it read again, with plain spaces wherever the text's form, not its
-//   content, asks for them.
+//   A no-break space looks like a space, but YAML doesn't treat it as one. It may be intended inside a string, so a
+//   file is first parsed unchanged. Only if that fails is it parsed again, with plain spaces wherever the syntax,
+//   as opposed to the content, needs them.
 
 import HostSupport
 import Primitives
 
 package enum SavedText {
-    /// The text in UTF-8, without its byte-order mark.
+    /// Returns the text converted to UTF-8, without its byte-order mark.
     package static func utf8(_ bytes: [UInt8]) throws(ConfigurationProblem) -> [UInt8] {
         if bytes.starts(with: mark) { return Array(bytes.dropFirst(mark.count)) }
         guard let encoding = encoding(bytes) else { return bytes }
@@ -36,8 +36,7 @@ package enum SavedText {
         return utf8.starts(with: mark) ? Array(utf8.dropFirst(mark.count)) : utf8
     }
 
-    /// The text of a file that is read line by line, with `\n` for each kind of line end. Only its comments may have
-    /// bytes of another encoding.
+    /// Decodes a line-oriented file, and normalizes all line endings to `\n`. Only its comments may contain bytes of another encoding.
     package static func text(_ bytes: [UInt8], atMost limit: Int) throws(ConfigurationProblem) -> String {
         guard bytes.count <= limit else {
             throw ConfigurationProblem(
@@ -118,7 +117,7 @@ package enum SavedText {
         return isChanged ? Array(String(plain).utf8) : nil
     }
 
-    /// A space that YAML takes for a letter.
+    /// Returns whether the character is a non-ASCII or zero-width space, which YAML treats as an ordinary character.
     static func isForeignSpace(_ scalar: Unicode.Scalar) -> Bool {
         switch scalar.value {
         case 0xA0, 0x2000...0x200A, 0x202F, 0x205F, 0x3000: true
@@ -134,7 +133,7 @@ package enum SavedText {
         return nil
     }
 
-    /// `text` without foreign spaces at its ends.
+    /// Returns `text` without leading and trailing non-ASCII spaces.
     package static func trimmed(_ text: String) -> String {
         guard let first = text.unicodeScalars.first, let last = text.unicodeScalars.last,
             isForeignSpace(first) || isForeignSpace(last)

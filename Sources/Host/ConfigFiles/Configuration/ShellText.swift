@@ -4,13 +4,13 @@ import Orders
 
 /// Detects syntax that a shell would expand, but that mesh passes on literally.
 enum ShellText {
-    /// Programs that read `$` and `~` themselves.
+    /// Programs that interpret `$` and `~` themselves.
     private static let interpreters: Set<String> = [
         "sh", "bash", "dash", "ash", "zsh", "ksh", "fish", "busybox", "awk", "gawk", "mawk", "perl", "php",
         "ruby", "envsubst", "make",
     ]
 
-    /// The first variable or home directory in `text`: `${HOME}`, `$HOME` or `~`.
+    /// Returns the first variable or home directory reference in `text`: `${HOME}`, `$HOME` or `~`.
     static func variable(in text: String) -> String? {
         if text == "~" || text.hasPrefix("~/") { return "~" }
         let parts = text.split(separator: "$", omittingEmptySubsequences: false).dropFirst()
@@ -27,7 +27,7 @@ enum ShellText {
         return nil
     }
 
-    /// Warnings about words of a command that the program may not expect.
+    /// Returns warnings about shell syntax and unusual characters in a command's words.
     static func notes(command: [(word: String, line: Int)]) -> [ConfigurationProblem] {
         guard let first = command.first else { return [] }
         let program = first.word.split(separator: "/").last.map(String.init) ?? ""
@@ -56,7 +56,7 @@ enum ShellText {
         return notes
     }
 
-    /// The part of a word that only a shell would interpret.
+    /// Returns the part of a word that only a shell would interpret, if any.
     private static func unread(_ word: String, by program: String) -> String? {
         if interpreters.contains(program) { return nil }
         if ["|", "||", "&&", ";", "&", ">", ">>", "<", "2>&1", "2>"].contains(word) { return word }

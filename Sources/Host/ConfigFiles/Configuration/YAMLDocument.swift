@@ -1,19 +1,18 @@
-// A YAML document, as plain values with their lines.
+// Parses a YAML document into plain values with their line numbers.
 //
 // Theory of operation
 //
-//   Yams composes nodes; this file decides which nodes a config may hold. Three things that YAML offers
-//   are refused, since a config that a person reads gains nothing by them: anchors and aliases (which
-//   let a small file stand for a huge one), tags (which let a text say that it is something else), and
-//   more than one document.
+//   Yams composes nodes; this file decides which nodes a config may hold. Three YAML features are rejected,
+//   because a human-readable config gains nothing from them: anchors and aliases (which let a small file
+//   expand to a huge one), tags (which change a string's type), and multiple documents.
 //
-//   Anchors must be refused before they can do harm. Yams shares what an alias stands for, so composing
-//   is cheap, but hashing a mapping's keys isn't. `refuseBombs` therefore counts, before Yams sees the
-//   text, what could be an anchor or an alias: eight anchors and 32 aliases stand for 4⁸ nodes at most.
-//   What is left is refused by its node, with its line.
+//   Anchors must be rejected before they can do harm. Yams shares the target of an alias, so composing
+//   is cheap, but hashing a mapping's keys isn't. `refuseBombs` therefore counts possible anchors and aliases
+//   before Yams sees the text: eight anchors and 32 aliases expand to at most 4⁸ nodes.
+//   Anchors below that limit are rejected after parsing, with their line number.
 //
-//   Scalars stay texts. Resolving `1.10` to a number would lose a digit of a version, and Yams' rules
-//   for it are regular expressions, which cost milliseconds at the start of every launch.
+//   Scalars stay strings. Resolving `1.10` to a number would lose a digit of a version, and Yams resolves
+//   types with regular expressions, which cost milliseconds at every workload start.
 
 import HostSupport
 import Identity
@@ -24,7 +23,7 @@ import Yams
 /// struct as circular, depending on the order of the files.
 package final class YAMLValue {
     package indirect enum Content {
-        /// `isPlain`: written without quotes.
+        /// A scalar. `isPlain` is true if it was written without quotes.
         case text(String, isPlain: Bool)
         case list([YAMLValue])
         case mapping([(key: YAMLValue, value: YAMLValue)])
@@ -38,7 +37,7 @@ package final class YAMLValue {
         self.line = line
     }
 
-    /// Nothing was written: an empty value, `~` or `null` without quotes.
+    /// Whether the value is null: empty, or `~` or `null` without quotes.
     package var isNull: Bool {
         guard case .text(let text, isPlain: true) = content else { return false }
         return ["", "~", "null", "Null", "NULL"].contains(text)
@@ -49,7 +48,7 @@ package final class YAMLValue {
         return nil
     }
 
-    /// The value's kind, and its content if that is short, for an error message.
+    /// A description of the value for error messages: its kind, or the first 80 characters of a string.
     package var spelling: String {
         switch content {
         case .text where isNull: "nothing"
@@ -61,9 +60,9 @@ package final class YAMLValue {
 }
 
 package enum YAMLDocument {
-    /// The root of the one document in `bytes`.
+    /// Parses the single document in `bytes`, and returns its root.
     ///
-    /// - Parameter beginning: the schema that its first line states.
+    /// - Parameter beginning: the expected first line, which is suggested if the file is empty.
     package static func read(
         _ bytes: [UInt8], atMost maximum: Int = Limits.configurationBytesMaximum,
         beginning: String = "mesh: 1"
@@ -77,7 +76,7 @@ package enum YAMLDocument {
         let text = try validText(bytes)
         try refuseBombs(bytes)
         do {
-            // The parser owns the anchors that the nodes point to weakly.
+            // Keep the parser alive, because it owns the anchors that the nodes reference weakly.
             let parser = try Parser(yaml: text, resolver: .basic, encoding: .utf8)
             return try withExtendedLifetime(parser) {
                 guard let root = try parser.singleRoot() else {
@@ -95,10 +94,10 @@ package enum YAMLDocument {
         }
     }
 
-    /// Only UTF-8, without the control characters that neither YAML nor an editor shows.
+    /// Decodes UTF-8, and rejects control characters, which YAML doesn't allow and editors don't show.
     package static func validText(_ bytes: [UInt8]) throws(ConfigurationProblem) -> String {
         guard let text = String(validating: bytes, as: UTF8.self) else {
-            // A newline's byte is never part of another character, so the lines can be judged one by one.
+            // Find the invalid line. Lines can be validated separately, because the newline byte is never part of another character.
             let lines = bytes.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
             let first = lines.firstIndex { String(validating: $0, as: UTF8.self) == nil } ?? 0
             throw ConfigurationProblem(
@@ -150,7 +149,7 @@ package enum YAMLDocument {
         case .scalar(let scalar):
             try refuseTag(node, "str", line)
             let isPlain = scalar.style == .plain
-            // YAML takes the spaces around a plain text away, but knows no other than U+0020.
+            // Trim non-ASCII spaces from an unquoted string, because YAML trims only U+0020.
             let text = isPlain ? SavedText.trimmed(scalar.string) : scalar.string
             return YAMLValue(content: .text(text, isPlain: isPlain), line: line)
         case .sequence(let sequence):

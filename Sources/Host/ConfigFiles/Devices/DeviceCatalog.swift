@@ -1,4 +1,5 @@
-// The devices that this host's CDI files describe: `mesh device-edits NAME…`, for the launcher and the runner.
+// The devices that this host's Container Device Interface (CDI) files describe. Implements `mesh device-edits NAME…` for the
+// launcher and the runner.
 
 import Glibc
 import HostSupport
@@ -7,7 +8,7 @@ import Workloads
 
 package struct DeviceCatalog {
     private let directories: [String]
-    /// A later file overrides an earlier one.
+    /// The parsed CDI files. A later file overrides an earlier one.
     private var files: [(path: String, content: DeviceFile)] = []
     /// Errors of unreadable files. They matter only if a device isn't found.
     private var problems: [String] = []
@@ -52,8 +53,8 @@ package struct DeviceCatalog {
         return edits
     }
 
-    /// In LD_LIBRARY_PATH a directory of the system would come before a program's own libraries. So a directory of links to the
-    /// driver's files stands there in its place.
+    /// Replaces the system library directories in LD_LIBRARY_PATH with one directory of symlinks to the driver's files, because a
+    /// system directory would take precedence over a program's own libraries.
     private static func linkSystemLibraries(_ edits: inout DeviceEdits) {
         let linked = "/usr/lib/mesh-devices"
         let systems: [String] = edits.libraryDirectories.filter {
@@ -69,7 +70,7 @@ package struct DeviceCatalog {
         }
     }
 
-    /// The name `all` means every device of a kind, unless a device has that name.
+    /// Returns the devices that match a CDI name. The name `all` means every device of a kind, unless a device has that name.
     private func devices(called text: String) -> [(name: String, file: Int)] {
         guard case .described(let wanted, let name)? = try? Device(parsing: text) else { return [] }
         var kinds: [String: [String: Int]] = [:]
@@ -94,7 +95,7 @@ package struct DeviceCatalog {
         return "no CDI file in \(directories.joined(separator: ", ")) describes \(text); \(fix)"
     }
 
-    /// The links that ldconfig would make in the image, as the host has them: libcuda.so.1 beside libcuda.so.550.78.
+    /// Returns the symlinks that ldconfig would create in the image, copied from the host's: libcuda.so.1 beside libcuda.so.550.78.
     private static func libraryLinks(of mounts: [DeviceEdits.Mount]) -> [DeviceEdits.Mount] {
         func split(_ path: String) -> (directory: String, name: String) {
             let slash = path.lastIndex(of: "/") ?? path.startIndex
@@ -105,7 +106,7 @@ package struct DeviceCatalog {
             let target = split(mount.target)
             let parts = source.name.split(separator: ".so.")
             guard parts.count == 2 else { return nil }
-            // A library's name for the loader has one number.
+            // Try the likely sonames, which have a single version number.
             let names = [parts[1].prefix { $0 != "." }, "0", "1", "2", "3", "4"].map {
                 "\(parts[0]).so.\($0)"
             }

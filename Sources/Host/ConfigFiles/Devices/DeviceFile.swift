@@ -1,13 +1,13 @@
-// A file of the Container Device Interface, in JSON or YAML: the devices of one kind, and what each needs. Pure.
+// A Container Device Interface (CDI) file, in JSON or YAML: the devices of one kind, and what each needs. Does no I/O.
 //
-// Its hooks are programs for a container engine, and none is run. The hooks of NVIDIA's toolkit are emulated from their
+// The file's hooks are programs for a container engine, and are never run. The hooks of NVIDIA's toolkit are emulated from their
 // arguments.
 
 import HostSupport
 import Workloads
 
 struct DeviceFile {
-    /// `nvidia.com/gpu`.
+    /// The kind of the file's devices, such as `nvidia.com/gpu`.
     let kind: String
     /// The edits that all devices of the file need.
     private let common: YAMLValue?
@@ -31,7 +31,7 @@ struct DeviceFile {
         }
     }
 
-    /// Adds what these devices need.
+    /// Adds the environment, groups, device nodes and mounts that the named devices need to `edits`.
     func add(_ names: [String], to edits: inout DeviceEdits) throws(ConfigurationProblem) {
         let chosen = [common] + devices.filter { names.contains($0.name) }.map(\.edits)
         for case let part? in chosen {
@@ -81,7 +81,7 @@ struct DeviceFile {
         }
     }
 
-    /// Hooks without which a program works.
+    /// The hooks that are skipped without a warning, because programs work without them.
     private static let needless = ["chmod", "enable-cuda-compat", "disable-device-node-modification"]
 }
 

@@ -1,10 +1,10 @@
-// Queries to several hosts at once, through one sidecar.
+// Sends queries to several hosts concurrently, through one sidecar.
 //
 // Theory of operation
 //
-//   Each call has a child process, which connects, proves this host's keys and passes the answers on. So no host holds up
-//   another, and a host whose answers aren't read waits. A host is silent if it isn't connected within the timeout, or has
-//   said nothing for 2 s while its heartbeats have stopped.
+//   Each call has a child process, which connects, authenticates with this host's keys and forwards the responses. So no host
+//   delays another, and a host whose responses aren't read is blocked. A host is considered unresponsive if it isn't connected
+//   within the timeout, or has sent nothing for 2 s while its heartbeats have stopped.
 
 import AgentLogic
 import CLinuxShims
@@ -29,7 +29,7 @@ package final class HostCalls {
         var isConnected = false
     }
 
-    /// Two seconds, unless MESH_HOST_TIMEOUT names others.
+    /// The connection timeout: two seconds, or the number of seconds in MESH_HOST_TIMEOUT.
     package static var timeoutMilliseconds: Int {
         let seconds = getenv("MESH_HOST_TIMEOUT").flatMap { Int(String(cString: $0)) } ?? 2
         return min(max(seconds, 1), 3_600) * 1_000
@@ -60,7 +60,8 @@ package final class HostCalls {
         calls[host] = Call(process: process, stream: own)
     }
 
-    /// Asks each host a query that has one answer. Hosts that fail, or take more than 20 s, are left out.
+    /// Sends each host a query that has a single response, and returns the responses by host. Hosts that fail, or take more than
+    /// 20 s, are omitted.
     package func answers(to query: (String) -> HostQuery) -> [String: JSON] {
         for host in hosts { start(query(host), at: host) }
         var answers: [String: JSON] = [:]
@@ -73,7 +74,7 @@ package final class HostCalls {
         return answers
     }
 
-    /// Calls the hosts again whose calls have failed, and whose heartbeats come.
+    /// Retries the hosts that have no open call but whose heartbeats are arriving.
     package func resume(_ query: (String) -> HostQuery) {
         guard calls.count < hosts.count, MonotonicTime.awakeMilliseconds() >= retriesAt else { return }
         retriesAt = MonotonicTime.awakeMilliseconds() + 2_000
@@ -135,7 +136,7 @@ package final class HostCalls {
         if let process = call.process { ChildProcess.killAndReap(process) }
     }
 
-    /// The child process.
+    /// The body of the child process: sends the query to `host`, and forwards the responses to the parent.
     private func relay(_ query: HostQuery, _ host: String, to parent: FramedStream) -> Never {
         do {
             let connection = try socket.dial(host, milliseconds: HostCalls.timeoutMilliseconds, insists: true)

@@ -1,10 +1,10 @@
-// A connection between two hosts, on which each knows what the other one may run and operate.
+// An authenticated connection between two hosts, on which each knows which workloads the other may run and operate.
 //
 // Theory of operation
 //
-//   Any host may name a workload `mesh/…`, so the sidecars' session proves no more than membership. Inside it the two ends
-//   run Noise NN, and sign its hash with their issuers' keys, and with their operators' keys if they have one. The
-//   certificates of these keys say for which names a host may have data, or decide about it.
+//   Any host may name a workload `mesh/…`, so the sidecars' session proves only membership in the domain. Inside it the two ends
+//   run Noise NN, and sign the handshake hash with their issuer keys, and with their operator keys if they have one. The
+//   certificates of these keys list the workloads whose data a host may store or make decisions about.
 
 import AgentLogic
 import Glibc
@@ -16,7 +16,7 @@ import SidecarProtocol
 import SystemIO
 import Workloads
 
-/// The other end of a link, as its certificates describe it.
+/// The host at the other end of a `HostLink`, as its certificates describe it.
 package struct HostPeer {
     package let host: String
     package let runs: [IdentityPattern]
@@ -33,7 +33,7 @@ package struct HostPeer {
             }
     }
 
-    /// Nil unless the domain currently trusts this host certificate.
+    /// Creates a peer from a host's issuer certificate. Fails unless the domain currently trusts that certificate.
     init?(issuer: Certificate, _ bundle: TrustBundle, revoked: Set<[UInt8]>, at now: WallTime) {
         guard issuer.kind == .issuer, case .host(let host)? = issuer.subject,
             issuer.trustDomain == bundle.trustDomain, now < issuer.notAfter,
@@ -44,7 +44,7 @@ package struct HostPeer {
         runs = issuer.contents.names
     }
 
-    /// This host.
+    /// Returns this host, as its own issuer certificate describes it.
     package static func own(_ paths: MeshPaths) -> HostPeer? {
         guard let files = try? TrustFiles(paths), let issuer = files.issuer else { return nil }
         return HostPeer(issuer: issuer, files.bundle, revoked: [], at: KeyFiles.now())
@@ -61,13 +61,14 @@ package final class HostLink {
     package private(set) var stream: FramedStream
     package private(set) var peer: HostPeer!
     private var transport: NoiseTransport
-    /// Keeps the workload alive that carries the link.
+    /// A reference that keeps alive the workload whose sidecar carries this link.
     private var carrier: AnyObject?
     private let isCaller: Bool
     /// The peer's verified certificates: its issuer's, then its operator key's.
     private var proved: [Certificate] = []
 
-    /// A job of the agent calls through the `SharedCaller`. Without that, the link gets a workload of its own.
+    /// Connects to `host`. A job of the host agent connects through the `SharedCaller`; otherwise a separate workload is started
+    /// for the link.
     package convenience init(to host: String, _ paths: MeshPaths) throws {
         let loan = SharedCaller.Loan(for: host)
         var isConnected: Bool = false
@@ -83,7 +84,9 @@ package final class HostLink {
         isConnected = true
     }
 
-    /// - Parameter descriptor: is closed with the link.
+    /// Runs the handshake as the caller, and verifies that the peer is `host`.
+    ///
+    /// - Parameter descriptor: a connected socket, which is closed when the link is released.
     package convenience init(_ descriptor: Int32, to host: String, _ paths: MeshPaths) throws {
         try self.init(descriptor, isCaller: true, paths)
         guard peer.host == host else {
@@ -125,7 +128,7 @@ package final class HostLink {
             return .array([.bytes(certificate.encoded), .bytes(signed.encoded())])
         }
         var proofs = [proof(issuer, SigningKeyPair(seed: try KeyFiles.key(paths.issuerKeyFile)))]
-        // A host answers others also if its operator's key can't be read.
+        // When accepting a connection, ignore an unreadable operator key, so that the host still answers other hosts.
         if let key = isCaller ? try OperatorKey.own(paths) : try? OperatorKey.own(paths) {
             proofs.append(proof(key.certificate, key.key))
         }
@@ -134,14 +137,15 @@ package final class HostLink {
             in: try receive(atMost: HostLink.recordBytes),
             signing: transport.handshakeHash + [isCaller ? 0 : 1])
         try checkPeer(paths)
-        // A transfer from a lost home must not keep the copy locked when a takeover needs it.
+        // Abort when the peer's heartbeats stop, so that a transfer from a lost home host doesn't keep the volume's copy locked
+        // when a failover needs it.
         stream.isPeerAlive = { [host = peer.host] in
             let known = try? DomainHosts.running(paths)?.all()
             return known?.first { $0.hostStatus.host == host }?.isAlive ?? true
         }
     }
 
-    /// Judges the peer's certificates by the trust bundle and the policy of this moment.
+    /// Verifies the peer's certificates against the current trust bundle and policy.
     package func checkPeer(_ paths: MeshPaths) throws {
         let revoked = HeldPolicy.revokedKeyIDs(paths)
         guard let bundle = try TrustFiles(paths)?.bundle, let first = proved.first,
@@ -156,10 +160,10 @@ package final class HostLink {
         peer = other
     }
 
-    /// For a caller that watches the peer's life itself.
+    /// Disables the link's check that the peer is alive, for callers that check this themselves.
     package func stopWatchingPeer() { stream.isPeerAlive = nil }
 
-    /// The certificates whose keys have signed this very body.
+    /// Returns the certificates in `proofs` whose keys have signed exactly `body`.
     static func certificates(in proofs: [UInt8], signing body: [UInt8]) -> [Certificate] {
         guard let items = try? CBOR(canonical: proofs).asArray else { return [] }
         return items.prefix(2).compactMap { item in
@@ -174,7 +178,7 @@ package final class HostLink {
 
     // MARK: Messages
 
-    /// Sends a message in records, of which the last one is shorter than the others.
+    /// Sends a message as encrypted records of a fixed size. A shorter record marks the end of the message.
     package func send(_ message: [UInt8]) throws {
         for start in stride(from: 0, through: message.count, by: HostLink.recordBytes) {
             let count = min(HostLink.recordBytes, message.count - start)
@@ -207,7 +211,7 @@ package final class HostLink {
 
     package func send(_ message: HostMessage) throws { try send(message.encoded()) }
 
-    /// Throws the other side's refusal.
+    /// Receives the peer's next message. Throws if that message is a refusal.
     package func answer(within seconds: Int = workSeconds) throws -> HostMessage {
         stream.setTimeout(seconds: seconds)
         defer { stream.setTimeout(seconds: 3 * HostLink.silenceSeconds) }
@@ -225,7 +229,7 @@ package final class HostLink {
         return bytes
     }
 
-    /// Sends a request, and waits until it is done.
+    /// Sends a request, and returns the response.
     @discardableResult
     package func ask(_ request: HostMessage) throws -> HostMessage {
         try send(request)
@@ -234,7 +238,7 @@ package final class HostLink {
 }
 
 extension CommandError {
-    /// Runs something that concerns another host, and names that host in its failure.
+    /// Runs `body`, and prefixes any error with the name of `host`.
     @discardableResult
     package static func at<Value>(_ host: String, _ body: () throws -> Value) throws(CommandError) -> Value {
         do { return try body() } catch {

@@ -6,74 +6,84 @@ import Primitives
 
 package enum HostMessage: Equatable {
     package enum Acceptance: UInt64 {
-        /// The volumes that wait.
+        /// Only the volumes whose use is blocked.
         case held = 0
-        /// All volumes, on a host that is about to become the home.
+        /// All volumes, on a host that is about to become their home host.
         case all = 1
-        /// The same, and no directory of the user's is taken for a missing volume.
+        /// Like `all`, but a missing volume isn't filled from a directory of the user's.
         case empty = 2
     }
 
-    /// A home has a new snapshot with this digest. The answer is `done`, or `morePages` and then the `root` follows; `pages` and
-    /// `blocks` ask for its parts, and each of them is a message of its own. With 0.2.0 the whole index takes the root's place.
+    /// A volume's home host offers a new snapshot with this digest. The response is `done`, or `morePages`, after which the
+    /// index's `root` follows. `pages` and `blocks` then request its parts, each of which is a separate message. With 0.2.0, the
+    /// whole index is sent instead of the root.
     case offer(VolumeRecord, digest: [UInt8], processor: String)
-    /// A home's volumes are still the snapshot with this digest, at the record's points. A holder of just that takes the record's time.
+    /// The home host's volumes still match the snapshot with this digest, at the record's points. A host that stores exactly that
+    /// snapshot adopts the record's time.
     case unchanged(VolumeRecord, digest: [UInt8])
-    /// To a home: renew the copies, or that on one host alone. `isLast`: the service has stopped, and moves there.
-    /// `wantsNotices`: any number of `notice` may precede the answer.
-    /// `workloads`: the group's members by the caller's orders, which the home may have yet to receive; empty for any.
+    /// Asks a volume's home host to update all copies, or only the copy on host `to`. `isLast`: the service has stopped, and is
+    /// moving there.
+    /// `wantsNotices`: any number of `notice` messages may precede the response.
+    /// `workloads`: the volume group's members according to the caller's orders, which the home host may not have yet; empty for any.
     case renew(volume: String, to: String, isLast: Bool, wantsNotices: Bool = false, workloads: [String] = [])
-    /// To a future home: get what the service needs besides its data.
+    /// Asks a volume's future home host to fetch what the service needs besides its data.
     case prepare(volume: String)
-    /// To a future home: the copy of this moment, or a later one, becomes the volume. `isLoss`: the home is lost.
+    /// Asks a volume's future home host to turn its copy from `time`, or a later one, into the volume. `isLoss`: the previous
+    /// home host is lost.
     case adopt(volume: String, time: UInt64, isLoss: Bool = false)
-    /// To a home, before the stop of a move: signed orders that start the service again, should the last pass fail.
+    /// Gives the home host, before a move stops the service, signed orders that restart the service if the final copy fails.
     case hold(volume: String, orders: [[UInt8]])
-    /// To a holder. With `lineages`, the home's, it deletes only an ancestor of those, and sets any other copy aside.
+    /// Asks a host to delete its copy. If the home host's `lineages` are given, only a copy that is an ancestor of them is
+    /// deleted, and any other is set aside.
     case drop(volume: String, lineages: [String: Lineage] = [:])
-    /// Asks for the host's records of volumes and copies, which come as `bytes` of a `HostStatus`.
+    /// Requests the host's records of volumes and copies. The response is `bytes` with an encoded `HostStatus`.
     case inventory
     /// Asks which of these paths exist. `bytes` answers with a 1 or a 0 for each.
     case findPaths([String])
-    /// To a home: its directories of the group's volumes are the data from now on.
+    /// Asks the home host to accept its current directories as the data of the group's volumes.
     case accept(volume: String, Acceptance)
-    /// To the origin of binds: their data takes the place of the user's directories. `bytes` answers with a text for the user.
+    /// Asks the host where bind mounts originated to replace the user's directories with the volumes' data. The response is
+    /// `bytes` with a message for the user.
     case returnToOrigin(volume: String)
-    /// To a home: a version that is set aside there, `NAMESPACE/NAME@…`, replaces its volume. `bytes` answers as above.
+    /// Asks the home host to replace a volume with a set-aside version, `NAMESPACE/NAME@…`. The response is `bytes` with a
+    /// message for the user.
     case useAside(String)
-    /// To a home: `FileEdits` for a volume of this workload. `bytes` answers with their result.
+    /// Asks the home host to apply `FileEdits` to a volume of this workload. The response is `bytes` with their result.
     case edits(volume: String, workload: String, [UInt8])
-    /// A home begins to send PostgreSQL's log: each `LogPosition` in `bytes` is answered by a `LogBatch`. With `hasLineages`,
-    /// a frame with the volumes' lineages follows each batch.
+    /// A volume's home host starts shipping PostgreSQL's log: each `LogPosition` in `bytes` is answered by a `LogBatch`. With
+    /// `hasLineages`, a frame with the volumes' lineages follows each batch.
     case log(volume: String, hasLineages: Bool = false)
-    /// Asks for the key of a service's backups, which comes as `bytes`.
+    /// Requests the key of a service's backups. The response is `bytes`.
     case key(volume: String)
-    /// Opens a `HeldRepository`. After `done`, the head and body of each request follow, and `bytes` answers them.
+    /// Opens a backup repository on the peer (`HeldRepository`). After `done`, each request is sent as a head and a body, and is
+    /// answered with `bytes`.
     case repository(volume: String, keyID: String)
-    /// A `SiteExchange.Message`, which `bytes` answers with another.
+    /// Carries a `SiteExchange.Message`. The response is `bytes` with another such message.
     case sites([UInt8])
-    /// Asks for an archive of project files, which comes as `bytes`.
+    /// Requests an archive of project files. The response is `bytes`.
     case projectFiles(digest: String)
-    /// Offers such an archive for these workloads. After `more` it follows as `bytes`; `done` says that the host has it.
+    /// Offers an archive of project files for these workloads. The peer responds with `more` to receive it as `bytes`, or with
+    /// `done` if it has the archive.
     case offerFiles(digest: String, workloads: [String])
-    /// A `HostQuery`. Its answers come as `bytes`, until `done`.
+    /// Carries a `HostQuery`. The responses are `bytes` messages, followed by `done`.
     case query([UInt8])
 
     case done
     case more
-    /// As `more`, which 0.2.0 reads in its place, from a host that takes an index in pages.
+    /// Like `more`, but from a host that accepts a snapshot index in pages. Release 0.2.0 decodes it as `more`.
     case morePages
-    /// The root of an index. `isDraft`: its files are still changing, so the holder only keeps the new ones for a later offer.
+    /// The root of a snapshot index. `isDraft`: the files are still changing, so the receiver only retains the new ones for a
+    /// later offer.
     case root([UInt8], isDraft: Bool)
-    /// The hashes of pages of an index.
+    /// Requests the pages of a snapshot index that have these hashes.
     case pages([[UInt8]])
-    /// The size of all blocks that the holder is about to ask for.
+    /// The total size of the blocks that the snapshot's receiver is about to request.
     case expecting(bytes: UInt64)
     /// Lines about the progress of a request.
     case notice(String)
-    /// For each file that has some: its node, then the numbers of its blocks.
+    /// Requests blocks of a snapshot. Each row has a file's node number, followed by the numbers of its blocks.
     case blocks([[UInt64]])
-    /// These hosts have the snapshot of this moment.
+    /// The response to `renew`: these hosts now have the snapshot taken at `time`.
     case renewed(hosts: [String], time: UInt64, pauseMilliseconds: UInt64)
     case refused(what: String, fix: String)
     case bytes([UInt8])
@@ -134,7 +144,7 @@ package enum HostMessage: Equatable {
         return wantsNotices ? [.bool(true)] : []
     }
 
-    /// Later versions may add parts at the end.
+    /// Decodes a message. Extra trailing fields are ignored, because later versions may add some.
     package init(canonical bytes: [UInt8]) throws(CBORError) {
         let (kind, fields) = try CBORFields.message(bytes)
         switch kind {

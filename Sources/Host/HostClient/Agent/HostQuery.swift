@@ -1,29 +1,30 @@
-// A question that one host asks another over their link. The question travels, not the logs or records.
+// A query that one host sends another over their `HostLink`. The query is evaluated remotely, so that whole logs and records
+// needn't be transferred.
 
 import HostSupport
 
 package struct HostQuery: Equatable {
     package enum Kind: String {
-        // Answered once, by `HostReports`.
+        // Queries with a single response, handled by `HostReports`.
         case flows, endedFlows, refusals, edges, status, ends, processes
-        // Answered until the caller hangs up.
+        // Queries whose responses are streamed until the caller disconnects.
         case logs, watch, top
-        // A program, with its streams.
+        // Requests that run a program and forward its standard streams.
         case exec, run
-        // Answered once, by `ClosedPorts`.
+        // A query with a single response, handled by `ClosedPorts`.
         case ports
-        // Answered once, by `OwnFiles`.
+        // A query with a single response, handled by `OwnFiles`.
         case ownFiles
-        // A `DataDiscard`.
+        // A request that carries a `DataDiscard`.
         case discard
-        // Answered once, by `RunRecords`.
+        // A query with a single response, handled by `RunRecords`.
         case runs
-        // An `UpgradeRequest`.
+        // A request that carries an `UpgradeRequest`.
         case upgrade
     }
 
     package let kind: Kind
-    /// As a person types it; nil for all workloads.
+    /// The workload's name as the user typed it; nil for all workloads.
     package var name: String?
     package var details = JSON.null
 
@@ -47,7 +48,7 @@ extension HostQuery {
         self.init(kind: kind, name: json["name"].text, details: json["details"])
     }
 
-    /// Room for the longest command line, in hexadecimal digits.
+    /// The maximum size of an encoded query, which fits the longest command line in hexadecimal digits.
     private static let bytesMaximum = 8 << 20
 }
 

@@ -1,6 +1,6 @@
-// Sockets of the mesh for a process that stays outside of it, since it needs the host's volumes and processes.
+// Provides mesh sockets to a process that runs outside any workload, because it needs the host's volumes and processes.
 //
-// A small workload makes the sockets behind its sidecar, hands them over, and lives until the channel is closed.
+// A small helper workload creates the sockets behind its sidecar, passes their descriptors back, and runs until the channel is closed.
 
 import CLinuxShims
 import Glibc
@@ -9,17 +9,17 @@ import SystemIO
 import Workloads
 
 package final class HostSocket {
-    /// A hidden subcommand.
+    /// The name of the hidden `mesh` subcommand that the helper workload runs.
     package static let subcommand = "host-socket"
     private static let port: UInt16 = 5_001
     private static let prefix = "agent-"
     package static let caller = "mesh/host-call"
 
     package let launch: ForwardLaunch
-    /// The listener; -1 for a caller.
+    /// The listening socket; -1 if this object only makes outgoing calls.
     package private(set) var descriptor: Int32 = -1
 
-    /// Whether a workload is one of the two that carry these connections.
+    /// Returns whether a workload is one of the two helper workloads that carry host-to-host connections.
     package static func isCarrier(_ workload: String) -> Bool {
         workload == caller || workload.hasPrefix("mesh/" + prefix)
     }
@@ -38,9 +38,9 @@ package final class HostSocket {
         launch = try HostSocket.awaited { try HostSocket.launchCaller(of: hosts, paths) }
     }
 
-    /// A connection to one of the hosts, which the caller closes. Children of this process may dial, too, and at once.
+    /// Returns a connection to one of the hosts, which the caller must close. Child processes may also dial, concurrently.
     ///
-    /// - Parameter insists: tries again until the time is over, for a host that is just beginning to listen.
+    /// - Parameter insists: retries until the timeout, for a host that is just starting to listen.
     package func dial(_ host: String, milliseconds: Int = 20_000, insists: Bool = false) throws -> Int32 {
         try HostSocket.dial(host, over: launch.channel, milliseconds: milliseconds, insists: insists)
     }
@@ -67,7 +67,7 @@ package final class HostSocket {
         return socket
     }
 
-    /// Doesn't wait until the workload is ready.
+    /// Starts the helper workload for calls to `hosts`, without waiting until it is ready.
     static func launchCaller(of hosts: [String], _ paths: MeshPaths) throws -> ForwardLaunch {
         try launch(caller, hosts.flatMap { ["--call", "mesh/\(prefix)\($0):\(port)"] }, ["call"], paths)
     }
@@ -95,7 +95,7 @@ package final class HostSocket {
         close(launch.errorOutput)
     }
 
-    /// The workload's program.
+    /// The helper workload's program: creates sockets, and passes them to its parent over standard input.
     package static func run(isCaller: Bool) -> Never {
         mesh_send(STDIN_FILENO, [1] as [UInt8], 1, nil, 0)
         if !isCaller { hand(Socket.listening(onPort: port)?.socket, to: STDIN_FILENO) }

@@ -1,11 +1,11 @@
-// The agent's one workload `mesh/host-call`, through which all its jobs call other hosts.
+// The host agent's single `mesh/host-call` workload, through which all its jobs call other hosts.
 //
 // Theory of operation
 //
-//   Jobs are child processes. For each link a job asks the agent for a copy of the workload's channel, and the agent launches the
-//   workload if it has none that may call that host. The workload lives until the last copy of its channel is closed. So the agent
-//   replaces it by closing its own copy, which breaks no transfer. It does so when the workload has ended, a call has failed, the
-//   host's trust has changed, or no job has asked for a while. The agent never waits for a launch: dials queue up in the channel.
+//   Jobs are child processes. For each link, a job requests a copy of the workload's channel from the agent, and the agent starts
+//   the workload if it has none that may call that host. The workload runs until the last copy of its channel is closed. So the agent
+//   replaces it by closing its own copy, which interrupts no transfer. It does so when the workload has exited, a call has failed, the
+//   host's trust has changed, or no job has used it for a while. The agent never waits for a start: dial requests queue in the channel.
 
 import CLinuxShims
 import Glibc
@@ -16,11 +16,12 @@ import SystemIO
 import Workloads
 
 package final class SharedCaller {
-    /// Longer than the time between two copies of a volume.
+    /// How long an unused workload is retained. This is longer than the interval between two copies of a volume.
     private static let idleMilliseconds: Int = 180_000
 
     private let paths: MeshPaths
-    /// Has input when `serveRequest` is due. A request is a host's name with a socket for the reply; one without reports a failure.
+    /// The socket that becomes readable when `serveRequest` should be called. A request is a host name with a reply socket; a
+    /// name without a socket reports a failure.
     package let requests: Int32
     private let jobsEnd: Int32
     private var launch: ForwardLaunch?
@@ -55,7 +56,7 @@ package final class SharedCaller {
             if launch != nil { hosts = wanted }
         }
         usedAt = MonotonicTime.awakeMilliseconds()
-        // The second descriptor spares the launcher a SIGPIPE once the agent has closed its own.
+        // Also pass the launcher's error pipe, so that the launcher gets no SIGPIPE once the agent has closed its own copy.
         if let launch { mesh_send(reply, [1] as [UInt8], 1, [launch.channel, launch.errorOutput], 2) }
     }
 
@@ -70,7 +71,7 @@ package final class SharedCaller {
         }
     }
 
-    /// The agent reaps the launcher with its other children.
+    /// Closes the agent's references to the workload. The agent reaps the launcher with its other children.
     private func release() {
         if let launch {
             close(launch.channel)
@@ -80,22 +81,24 @@ package final class SharedCaller {
         hosts = []
     }
 
-    /// In a new child of the agent: its links use the shared workload from now on.
+    /// Makes this process's links use the shared workload. Called in a newly forked job of the agent.
     package func enterJob() {
         release()
         close(requests)
         Loan.agent = jobsEnd
     }
 
-    /// A job's hold on the workload, for as long as one link lasts.
+    /// A job's reference to the shared workload, which keeps it running for the lifetime of one link.
     final class Loan {
-        /// -1 outside of the agent's jobs, which have one thread each.
+        /// The job's socket for requests to the agent; -1 outside the agent's jobs. Unsynchronized access is safe because each
+        /// job has one thread.
         nonisolated(unsafe) fileprivate static var agent: Int32 = -1
 
         private let host: String
         private var descriptors: [Int32] = [-1, -1]
 
-        /// Nil outside of the agent's jobs, and where the agent is busy or can't launch.
+        /// Requests the shared workload's channel. Fails outside the agent's jobs, and if the agent is busy or can't start the
+        /// workload.
         init?(for host: String) {
             self.host = host
             guard Loan.agent >= 0, let (own, theirs) = Socket.pair(isBlocking: true) else { return nil }
@@ -112,7 +115,7 @@ package final class SharedCaller {
 
         deinit { for descriptor in descriptors where descriptor >= 0 { close(descriptor) } }
 
-        /// Nil where the workload has ended, or its launch has failed.
+        /// Connects to the host. Returns nil if the shared workload has exited or failed to start.
         func dial() throws -> Int32? {
             do { return try HostSocket.dial(host, over: descriptors[0]) } catch {
                 if Poll.events(of: Poll.Source(descriptors[0], events: 0)) != 0 { return nil }
@@ -120,7 +123,7 @@ package final class SharedCaller {
             }
         }
 
-        /// The next call to this host gets a new workload.
+        /// Reports a failed call to the agent, so that the next call to this host uses a new workload.
         func reportFailure() { mesh_send(Loan.agent, host, host.utf8.count, nil, 0) }
     }
 }

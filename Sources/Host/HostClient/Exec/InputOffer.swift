@@ -1,11 +1,11 @@
-// Standard input for a program that may not want it.
+// Offers standard input to a program without consuming it unless the program reads.
 //
 // Theory of operation
 //
-//   `while read line; do mesh exec …; done` has to keep its lines. So the first bytes are only looked at, and written into the
-//   program's pipe. They are consumed, and the rest follows, once the program has read from that pipe.
+//   `while read line; do mesh exec …; done` must not lose its lines. So the first bytes are only peeked at, and copied into the
+//   program's pipe. They are consumed, and the rest is forwarded, once the program has read from that pipe.
 //
-//   The descriptor itself isn't handed on, since a workload could open it again for writing.
+//   The descriptor itself isn't passed on, because a workload could reopen it for writing.
 
 import CLinuxShims
 import Glibc
@@ -13,24 +13,24 @@ import HostSupport
 import SystemIO
 
 package final class InputOffer {
-    /// Names the marker that precedes the reports to a `mesh` at the other end of ssh.
+    /// The environment variable with the marker that precedes status reports to a `mesh` at the other end of ssh.
     package static let markerVariable: String = "MESH_INPUT_MARKER"
 
-    /// The byte after a marker on standard error.
+    /// The status byte that follows a marker on standard error.
     enum Report: UInt8 {
         case supported = 0x73
         case read = 0x72
     }
 
-    /// The least capacity of a pipe.
+    /// The maximum number of bytes to peek at, which is the minimum capacity of a pipe.
     private static let bytesMaximum: Int = 4_096
 
     private let type: mode_t
     private let marker: [UInt8]?
-    /// The number of bytes that were looked at; nil before that.
+    /// The number of bytes that were peeked at; nil before the first successful `peek`.
     package private(set) var offered: Int?
 
-    /// Nil unless standard input is a file, a pipe or a socket.
+    /// Fails unless standard input is a file, a pipe or a socket.
     package init?() {
         var status = stat()
         guard fstat(STDIN_FILENO, &status) == 0,
@@ -47,7 +47,7 @@ package final class InputOffer {
         if let marker { _ = FileBytes.write(marker + [report.rawValue], to: STDERR_FILENO) }
     }
 
-    /// The first bytes, which stay in the input. Empty at its end; nil if none have arrived yet.
+    /// Returns the first bytes without consuming them: empty at end of file, or nil if none have arrived yet.
     package func peek() -> [UInt8]? {
         var buffer = [UInt8](repeating: 0, count: InputOffer.bytesMaximum)
         var count: Int
@@ -68,13 +68,13 @@ package final class InputOffer {
         return Array(buffer.prefix(max(0, count)))
     }
 
-    /// Consumes the offered bytes, since the program has read from them.
+    /// Consumes the offered bytes. Called once the program has read some of them.
     package func accept() {
         _ = FileBytes.read(STDIN_FILENO, upTo: offered ?? 0)
         report(.read)
     }
 
-    /// Says that the input doesn't reach the program, unless it is empty.
+    /// Warns that standard input doesn't reach the program, unless the input is empty.
     package func warnOfLoss(on host: String) {
         guard offered != 0, offered != nil || peek()?.isEmpty != true else { return }
         Notices.send(
@@ -85,7 +85,8 @@ package final class InputOffer {
     }
 }
 
-/// Notices a program's first read from a pipe. The pipe holds one page until then, so it has room again only after a read.
+/// Detects a program's first read from a pipe. The pipe is shrunk to one page until then, so that it becomes writable again only
+/// after a read.
 package struct ReadWatch {
     private let pipe: Int32
 
@@ -95,7 +96,7 @@ package struct ReadWatch {
         mesh_pipe_resize(pipe, 1)
     }
 
-    /// Gives the pipe its usual capacity again if the program has read any of the bytes that were written.
+    /// Returns whether the program has read any of the `written` bytes, and if so restores the pipe's usual capacity.
     package func noticesRead(of written: Int) -> Bool {
         guard (0..<written).contains(Int(mesh_pipe_unread(pipe))) else { return false }
         mesh_pipe_resize(pipe, 1 << 16)

@@ -10,17 +10,17 @@ import SystemIO
 package struct OfferingSSH {
     private let offer: InputOffer
     private let token: String = String(UInt64.random(in: 0 ... .max), radix: 16)
-    /// Error output that may be the start of a marker.
+    /// Buffered error output that may be the start of a marker.
     private var held: [UInt8] = []
-    /// False for an earlier release, which ignores the input.
+    /// Whether the remote `mesh` supports offered input. An earlier release doesn't, and ignores the input.
     package private(set) var isSupported: Bool = false
 
     package init(_ offer: InputOffer) { self.offer = offer }
 
-    /// For the `mesh` at the other end.
+    /// The environment variable that passes the marker to the remote `mesh`.
     package var variable: String { "\(InputOffer.markerVariable)=\(token)" }
 
-    /// - Returns: the wait status of ssh.
+    /// Runs ssh, and returns its wait status.
     package mutating func run(_ words: [String]) throws(CommandError) -> Int32 {
         let (input, errors) = (
             try ProgramStreams.pipe(owner: geteuid()), try ProgramStreams.pipe(owner: geteuid())
@@ -33,7 +33,7 @@ package struct OfferingSSH {
         guard let child else {
             throw CommandError("cannot start ssh: \(errorText(errno))", fix: "try again")
         }
-        // The pipes' other ends stay open here, so that neither gives an error or an end while ssh is ending.
+        // This process leaves the pipes' other ends open, so that neither pipe reports an error or end of file while ssh is exiting.
         _ = fcntl(errors.0, F_SETFL, O_NONBLOCK)
         var relay = StreamRelay(offering: offer, to: input.1, watch: nil)
         let ending: Int32 = mesh_pidfd_open(child)
@@ -53,9 +53,9 @@ package struct OfferingSSH {
         return ChildProcess.wait(for: child)
     }
 
-    /// Writes error output without its markers.
+    /// Forwards ssh's error output with the markers removed.
     ///
-    /// - Returns: whether a marker has reported the program's read.
+    /// - Returns: whether a marker reported that the program has read its input.
     private mutating func passErrors(_ bytes: ArraySlice<UInt8>) -> Bool {
         let marker: [UInt8] = InputOffer.marker(token)
         var (output, hasRead): ([UInt8], Bool) = ([], false)

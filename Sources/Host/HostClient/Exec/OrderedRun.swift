@@ -1,10 +1,10 @@
-// The client side of a program run inside a workload: its streams, signals and exit.
+// The client side of a program run inside a workload: handles its streams, signals and exit.
 //
 // Theory of operation
 //
-//   The program writes into this process's own standard output where that is a file or a pipe, and what comes through it
-//   never comes by here. In place of all else there is a pipe, or with -t a terminal for the program alone, and this
-//   process passes on what they carry: a workload gets neither a socket of the host nor the terminal of its caller.
+//   If this process's standard output is a file or a pipe, the program writes to it directly, bypassing this process.
+//   Any other stream is replaced by a pipe, or with -t by a dedicated pseudo-terminal, and this process forwards the
+//   data. So a workload gets neither a socket of the host nor the terminal of its caller.
 
 import CLinuxShims
 import Glibc
@@ -15,9 +15,9 @@ import Workloads
 
 package struct OrderedRun {
     package enum End: Equatable {
-        /// By the status of wait(2).
+        /// The program exited with this wait(2) status.
         case program(waitStatus: Int32)
-        /// The workload has ended first.
+        /// The workload exited before the program did.
         case workload
     }
 
@@ -33,7 +33,7 @@ package struct OrderedRun {
         throws(CommandError)
     {
         self.socket = socket
-        // Take the signals before changing the terminal's mode, so that no signal leaves it changed.
+        // Block the signals before changing the terminal's mode, so that no signal leaves it changed.
         signals = TakenSignals.descriptor(
             order.hasTerminal
                 ? TakenSignals.ending + [SIGWINCH] : TakenSignals.ending + [SIGUSR1, SIGUSR2])
@@ -53,13 +53,13 @@ package struct OrderedRun {
             throw CommandError("the request is too large: \(errorText(errno))", fix: "shorten the command")
         }
         let request = ProgramRequest.begin.encoded()
-        // Where this fails the other end has closed, which the reading shows.
+        // A send error is ignored, because it means that the other end has closed, which the next read detects.
         mesh_send(socket.descriptor, request, request.count, [file] + streams.program, 4)
         close(file)
         streams.close()
     }
 
-    // MARK: While it runs
+    // MARK: Forwarding streams and signals
 
     package mutating func run() throws(CommandError) -> End {
         terminal?.begin()
@@ -82,9 +82,10 @@ package struct OrderedRun {
         }
     }
 
-    /// A program whose output can't be written would block forever, or succeed although that output is lost.
+    /// Throws if the program's output couldn't be written. The program would otherwise block forever, or succeed although its
+    /// output was lost.
     private func checkOutputs() throws(CommandError) {
-        // A terminal that has hung up reports EIO, and the program then gets SIGHUP.
+        // Ignore EIO, which a terminal reports after a hangup; the program then gets SIGHUP.
         guard let code = outputs.compactMap(\.writeError).first(where: { $0 != EIO }) else { return }
         throw CommandError(
             "cannot write the program's output: \(errorText(code))", fix: "check where it is redirected to")
@@ -120,9 +121,9 @@ package struct OrderedRun {
         }
     }
 
-    // MARK: The end
+    // MARK: Exiting
 
-    /// Ends this process as the program ended.
+    /// Terminates this process with the program's exit code or signal.
     package static func end(_ end: End) -> Never {
         switch end {
         case .workload:
@@ -141,13 +142,13 @@ package struct OrderedRun {
 
     package static let ownFailure: Int32 = 125
 
-    /// Names the descriptor of an order from another host (`ProgramServer`).
+    /// The environment variable with the descriptor of an exec request from another host (`ProgramServer`).
     package static let orderVariable = "MESH_EXEC_ORDER"
-    /// Names the descriptor of the spec for a `mesh run` from another host.
+    /// The environment variable with the descriptor of the spec for a `mesh run` from another host.
     package static let specVariable: String = "MESH_RUN_SPEC"
 }
 
-/// Signals that come by a descriptor, unless they were ignored, as by nohup(1).
+/// Redirects signals to a signalfd, except those that are ignored, for example under nohup(1).
 package enum TakenSignals {
     package static let ending = [SIGINT, SIGQUIT, SIGTERM, SIGHUP]
 

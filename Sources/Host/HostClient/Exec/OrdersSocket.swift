@@ -1,4 +1,5 @@
-// The connection to the named instance. Among several, the lowest number wins, else the oldest instance.
+// A connection to the command socket of a named instance's launcher. If several instances match, the one with the lowest number
+// is chosen, and then the oldest.
 
 import Glibc
 import HostSupport
@@ -7,12 +8,12 @@ import Workloads
 
 package struct OrdersSocket {
     let descriptor: Int32
-    /// The name to display.
+    /// The workload's name, for display.
     package let workload: String
     /// The user who owns the workload's programs.
     let owner: UInt32
 
-    /// Searches the instances' directories, and doesn't ask their sidecars, which may be restarting.
+    /// Connects to the instance. Searches the instances' directories instead of querying their sidecars, which may be restarting.
     package init(of name: String, in paths: MeshPaths) throws(CommandError) {
         var found: [(instance: Instance, socket: Int32)] = []
         for directory in Instance.directories(in: paths) {

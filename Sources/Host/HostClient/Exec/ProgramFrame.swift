@@ -1,21 +1,22 @@
-/// The first byte of a message about a program.
+/// The type byte that starts each frame exchanged with a program running on another host.
 package enum ProgramFrame: UInt8 {
-    /// Without bytes behind it: the end of the input.
+    /// Data for standard input. An empty payload means end of file.
     case input
     case output
     case error
-    /// The signal's number.
+    /// A signal for the program. The payload is the signal's number.
     case signal
-    /// Rows and columns, two bytes each.
+    /// The terminal's size: rows and columns, two bytes each.
     case size
-    /// A frame of input was written, so another may come.
+    /// Acknowledges that an input frame was written, so that another may be sent.
     case taken
-    /// The status of wait(2), in two bytes.
+    /// The program has exited. The payload is its wait(2) status, in two bytes.
     case end
     /// The program has read from the input that was only offered (`InputOffer`).
     case read
 
-    /// Unanswered input fits into the connection's buffers, so the two ends never wait for each other.
+    /// The maximum size of an input frame, and the number of unacknowledged frames. That much fits into the connection's buffers,
+    /// so the two ends can't deadlock.
     package static let (inputBytes, window) = (32 << 10, 4)
 
     package func with(_ bytes: some Sequence<UInt8>) -> [UInt8] { [rawValue] + bytes }

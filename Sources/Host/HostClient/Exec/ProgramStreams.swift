@@ -10,7 +10,7 @@ package struct ProgramStreams {
     private(set) var program: [Int32] = [-1, -1, -1]
     private(set) var input: StreamRelay?
     private(set) var outputs: [StreamRelay] = []
-    /// The descriptors in `program` that were created only for it.
+    /// The descriptors in `program` that were created only for the program, and that `close` closes.
     private var made: [Int32] = []
     private let owner: UInt32
 
@@ -59,10 +59,11 @@ package struct ProgramStreams {
         }
     }
 
-    /// Call this once the program has received its descriptors.
+    /// Closes the descriptors created for the program. Call this once the program has received them.
     func close() { for descriptor in made { Glibc.close(descriptor) } }
 
-    /// Pipes and regular files are passed on directly, since they give access to nothing else.
+    /// Returns whether a stream is passed to the program directly. Pipes and regular files are, because they give access to
+    /// nothing else.
     private static func isHandedOn(_ stream: Int32) -> Bool {
         var status = stat()
         guard fstat(stream, &status) == 0 else { return false }
@@ -82,7 +83,7 @@ package struct ProgramStreams {
         }
         for end in ends {
             _ = fcntl(end, F_SETFL, 0)
-            // The program may open it again, as /dev/stdout.
+            // Give the pipe to the program's user, because the program may reopen it as /dev/stdout.
             if geteuid() == 0 { fchown(end, owner, .max) }
         }
         return (ends[0], ends[1])

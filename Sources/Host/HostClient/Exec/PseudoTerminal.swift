@@ -1,11 +1,11 @@
-// A terminal for one program, and the caller's own beside it.
+// A pseudo-terminal for one program, and the handling of the caller's own terminal.
 
 import Glibc
 import HostSupport
 import SystemIO
 
 package struct PseudoTerminal {
-    /// The master side: takes typed input, and yields the program's output.
+    /// The master side, which accepts typed input and yields the program's output.
     package let own: Int32
     package let programs: Int32
 
@@ -24,14 +24,15 @@ package struct PseudoTerminal {
     }
 }
 
-/// The terminal that the command was started at: while a program has one of its own it only passes keys on.
+/// The terminal in which the command was started. While a program has its own pseudo-terminal, this one is in raw mode and only
+/// forwards keys.
 package struct CallersTerminal {
     private let descriptor: Int32
-    /// Nil where the program runs on another host.
+    /// The program's pseudo-terminal; nil if the program runs on another host.
     private let programs: PseudoTerminal?
     private let mode: termios
 
-    /// Nil where the command has none.
+    /// Fails if none of the standard streams is a terminal.
     package init?(of programs: PseudoTerminal?) {
         var mode = termios()
         guard

@@ -16,7 +16,7 @@ package struct RunRecords {
 
     package var directory: String { paths.state + "/runs" }
 
-    /// The file of the record that belongs to a launch's config file.
+    /// Returns the path of the run record that belongs to a launcher's config file.
     package static func file(beside configuration: String) -> String {
         configuration.dropLast(".yaml".count) + ".json"
     }
@@ -26,7 +26,7 @@ package struct RunRecords {
     private func launches(in namespace: String) -> [(run: OneOffRun, process: pid_t)] {
         FileBytes.names(in: directory).filter { $0.hasPrefix(namespace + ".") && $0.hasSuffix(".yaml") }
             .compactMap { name in
-                // Another process may have got the id since, so the launcher's arguments have to name the config.
+                // Check that the process's arguments name the config, because the process ID may have been reused.
                 guard let process = name.split(separator: ".").dropLast().last.flatMap({ pid_t($0) }),
                     FileBytes.read("/proc/\(process)/cmdline")?.contains("/runs/\(name)\0".utf8) == true,
                     let bytes = FileBytes.read(RunRecords.file(beside: "\(directory)/\(name)")),
@@ -59,9 +59,11 @@ package struct RunRecords {
         throw CommandError("a one-off run of \(namespace) doesn't end", fix: "see mesh status")
     }
 
-    // MARK: For other hosts
+    // MARK: Queries from other hosts
 
-    /// - Parameter ended: these runs are ended before the answer.
+    /// Builds a query for the one-off runs of a namespace.
+    ///
+    /// - Parameter ended: the IDs of the runs to stop before responding.
     package static func query(
         about namespace: String, ending ended: [String] = [], timeoutMilliseconds: Int = 0
     )
@@ -72,7 +74,9 @@ package struct RunRecords {
             details: .object(["end": .list(ended.map(JSON.text)), "timeout": .number(timeoutMilliseconds)]))
     }
 
-    /// - Parameter covers: whether the caller may operate a workload.
+    /// Stops the runs that the query names, and returns the remaining runs that the caller may operate.
+    ///
+    /// - Parameter covers: returns whether the caller may operate a workload.
     package func answer(_ query: HostQuery, covers: (String) -> Bool) throws(CommandError) -> JSON {
         let namespace: String = query.name ?? ""
         func permitted() -> [OneOffRun] { runs(in: namespace).filter { covers($0.workload.description) } }

@@ -1,15 +1,15 @@
 import Glibc
 import SystemIO
 
-/// Bytes on their way from one descriptor to another, as fast as the other takes them.
+/// Copies bytes from one descriptor to another, as fast as the destination accepts them.
 struct StreamRelay {
     private let source: Int32
     private let sink: Int32
-    /// Whether the sink ends when the source does.
+    /// Whether the sink is closed when the source reaches end of file.
     private let endsSink: Bool
     private var waiting: ArraySlice<UInt8> = []
     private var hasEnded = false
-    /// Nil once the program has read, and for any other stream than standard input.
+    /// The standard input that is offered but not yet consumed; nil once the program has read, and for any other stream.
     private var offer: InputOffer?
     private var watch: ReadWatch?
     /// The error of the write that ended the relay, if any.
@@ -21,7 +21,9 @@ struct StreamRelay {
         self.endsSink = endsSink
     }
 
-    /// - Parameter watch: nil if the caller learns of the first read in another way, and calls `acceptOffer`.
+    /// Creates a relay that offers standard input to `sink`.
+    ///
+    /// - Parameter watch: nil if the caller detects the first read in another way, and calls `acceptOffer`.
     init(offering offer: InputOffer, to sink: Int32, watch: ReadWatch?) {
         self.init(from: STDIN_FILENO, to: sink, endsSink: true)
         (self.offer, self.watch) = (offer, watch)
@@ -30,15 +32,17 @@ struct StreamRelay {
 
     private var awaitsRead: Bool { offer?.offered ?? 0 > 0 }
 
-    /// Polls the source for input, while no bytes are pending.
+    /// The poll entry that waits for input on the source. It is disabled while bytes are pending.
     var reading: Poll.Source {
         .input(hasEnded || !waiting.isEmpty || awaitsRead ? -1 : source)
     }
 
-    /// Polls the sink for room, while bytes are pending or the program's first read is awaited.
+    /// The poll entry that waits until the sink is writable. It is enabled while bytes are pending or the program's first read is
+    /// awaited.
     var writing: Poll.Source { .output(!waiting.isEmpty || awaitsRead && watch != nil ? sink : -1) }
 
-    /// Call it also at the program's end, since a read of only some offered bytes makes no room.
+    /// Consumes the offered input if the program has read from it. Also call this when the program exits, because a partial read
+    /// doesn't make the pipe writable.
     mutating func reviewOffer() {
         if awaitsRead, watch?.noticesRead(of: offer?.offered ?? 0) == true { acceptOffer() }
     }
@@ -59,7 +63,7 @@ struct StreamRelay {
         while !hasEnded, read() { flush() }
     }
 
-    /// False where nothing came.
+    /// Reads from the source into `waiting`. Returns false if nothing was read.
     private mutating func read() -> Bool {
         if let offer {
             guard let first = offer.peek() else { return false }

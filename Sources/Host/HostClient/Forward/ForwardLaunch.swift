@@ -1,5 +1,5 @@
-// The workload of `mesh forward`: a launch without a program that has the caller's name, and whose published ports lead to
-// the callees.
+// The workload behind `mesh forward`: a launcher without a program, which has the caller's identity and publishes ports that lead
+// to the callees.
 
 import CLinuxShims
 import Glibc
@@ -12,20 +12,21 @@ import Workloads
 package struct ForwardLaunch {
     /// The process id of `mesh-launch`.
     package let process: pid_t
-    /// The channel to the launcher, which takes sockets, and sends a byte when it is ready and for each unserved client.
+    /// The channel to the launcher, which accepts sockets on it, and sends one byte when it is ready and one for each unserved client.
     package let channel: Int32
     /// The standard error of `mesh-launch`.
     package let errorOutput: Int32
     private let lines: [(port: ForwardedPort, line: Publication)]
 
-    /// Starts the launcher in its own process group: the terminal's signals are for `mesh forward`, which then stops it.
+    /// Starts the launcher in its own process group, so that the terminal's signals go only to `mesh forward`, which then stops
+    /// the launcher.
     package init(as name: WorkloadName, calling ports: [ForwardedPort], in paths: MeshPaths)
         throws(CommandError)
     {
         var words = ["--name", name.description, "--join", "--forward"]
         for call in Set(ports.map { "\($0.callee):\($0.calleePort)" }).sorted() { words += ["--call", call] }
         let lines: [(port: ForwardedPort, line: Publication)] = ports.enumerated().map { index, port in
-            // A listener that is no port of the host needs a number all the same.
+            // Assign a placeholder number to a listener that isn't a host port, because each publication needs one.
             let number = ServicePort(port.port ?? UInt16(index + 1), .tcp)
             return (
                 port,
@@ -36,7 +37,7 @@ package struct ForwardLaunch {
         try self.init(words, lines: lines, in: paths)
     }
 
-    /// Any launch that says on its standard input when it is ready, and ends with that channel.
+    /// Starts mesh-launch with any options under which it signals readiness on its standard input, and exits when that channel closes.
     init(_ options: [String], lines: [(port: ForwardedPort, line: Publication)] = [], in paths: MeshPaths)
         throws(CommandError)
     {
@@ -47,7 +48,7 @@ package struct ForwardLaunch {
             throw CommandError(
                 "cannot create a socket pair or pipe: \(errorText(errno))", fix: "raise the open file limit")
         }
-        // The launcher waits where this end is full.
+        // Make the launcher's end blocking, so that it waits if the pipe is full.
         _ = fcntl(pipe[1], F_SETFL, 0)
         defer {
             close(ends.1)
@@ -62,7 +63,7 @@ package struct ForwardLaunch {
     private static func spawn(
         _ words: [String], input: Int32, output: Int32, _ paths: MeshPaths
     ) throws(CommandError) -> pid_t {
-        // The caller's directory may be one that workloads don't see.
+        // Start in `/`, because the caller's directory may be invisible to workloads.
         var start = ChildProcess(
             ["/usr/bin/env", "-C", "/"] + words,
             descriptors: [
@@ -79,7 +80,7 @@ package struct ForwardLaunch {
         return process
     }
 
-    /// Waits until the sidecar is ready; fails with what the launcher says where it ends before.
+    /// Waits until the sidecar is ready. Throws the launcher's error message if the launcher exits first.
     package func awaitRelay() throws(CommandError) {
         var buffer = [UInt8](repeating: 0, count: 64)
         var said = ""
@@ -89,7 +90,7 @@ package struct ForwardLaunch {
             if polled[1].isReady { said += drainStandardError() }
             guard polled[0].isReady else { continue }
             if recv(channel, &buffer, buffer.count, 0) > 0 { return }
-            // The launcher's end of the channel closes before its last output is read.
+            // Wait for the exit, because the launcher's end of the channel closes before its last output can be read.
             _ = ended(within: 5_000)
             throw ForwardLaunch.failure(said + drainStandardError())
         }
@@ -103,7 +104,7 @@ package struct ForwardLaunch {
         return CommandError(what, fix: parts.count > 1 ? String(parts[1].dropFirst()) : "see mesh check")
     }
 
-    /// The launcher's error output since the last call.
+    /// Returns the launcher's error output since the last call.
     package func drainStandardError() -> String {
         var bytes: [UInt8] = []
         var buffer = [UInt8](repeating: 0, count: 4_096)
@@ -113,7 +114,7 @@ package struct ForwardLaunch {
         return String(decoding: bytes, as: UTF8.self)
     }
 
-    /// Hands over the listener for one of the ports that it was started with.
+    /// Passes the launcher the listening socket for one of the ports that it was started with.
     package func give(_ port: OpenedPort, calledBy _: String = "") throws(CommandError) {
         let text = Array((lines.first { $0.port == port.forwarded }?.line.text ?? "").utf8)
         defer { close(port.listener) }
@@ -122,7 +123,7 @@ package struct ForwardLaunch {
         }
     }
 
-    /// Ends the launch, and waits until everything that came with it is gone.
+    /// Stops the launcher, and waits until it has cleaned up and exited.
     package func end() {
         close(channel)
         for signal in [SIGTERM, SIGKILL] {

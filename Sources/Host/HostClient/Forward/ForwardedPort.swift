@@ -1,4 +1,4 @@
-// `15432:db:5432`: a port of this host, and where in the mesh it leads.
+// A port forwarding rule such as `15432:db:5432`: a local port, and the workload port that it leads to.
 
 import CLinuxShims
 import Glibc
@@ -12,12 +12,12 @@ package struct ForwardedPort: Equatable {
     package let calleePort: UInt16
     /// The listening address on this host.
     package let address: IPAddress
-    /// Nil for the first free port, counting up from the callee's.
+    /// The local port; nil to use the first free port, counting up from the callee's port.
     fileprivate(set) var port: UInt16?
 
-    /// `[[ADDRESS:]PORT:]NAME:PORT`
+    /// Parses `[[ADDRESS:]PORT:]NAME:PORT`.
     ///
-    /// - Parameter namespace: of names that give none.
+    /// - Parameter namespace: the namespace to assume if NAME has none.
     package init(parsing text: String, namespace: String) throws(CommandError) {
         let wrong = CommandError(
             "\"\(text)\" does not specify a valid port to forward",
@@ -55,7 +55,7 @@ package struct ForwardedPort: Equatable {
 
     private static let loopback = IPAddress(v4: 0x7F00_0001)
 
-    /// `db:5432`, as its own namespace writes it.
+    /// Returns the target, such as `db:5432`. The callee's namespace is omitted if it equals `namespace`.
     package func target(from namespace: String) -> String {
         "\(callee.namespace == namespace ? callee.name : callee.description):\(calleePort)"
     }
@@ -67,7 +67,7 @@ package struct OpenedPort {
     package let port: UInt16
     package let listener: Int32
 
-    /// `127.0.0.1:5432`
+    /// The local endpoint as text, such as `127.0.0.1:5432`.
     package var place: String {
         forwarded.address.isIPv4 ? "\(forwarded.address):\(port)" : "[\(forwarded.address)]:\(port)"
     }
@@ -91,7 +91,8 @@ package struct OpenedPort {
         mesh_publish(address.bytes, address.bytes.count, port, 1)
     }
 
-    /// A user who may not open low ports gets 8080 for 80.
+    /// Listens on the first free port from the callee's port upward. A user who may not open low ports gets that port plus 8000,
+    /// such as 8080 for 80.
     private static func firstFree(_ forwarded: ForwardedPort) throws(CommandError) -> (UInt16, Int32) {
         var port = forwarded.calleePort
         while true {

@@ -4,15 +4,15 @@ import Primitives
 import SidecarProtocol
 import Workloads
 
-/// A workload's instance in a guest. Hosts know that its sidecar runs, but can't query it.
+/// An instance that runs in a guest (a container that joined with a guest token). Hosts know that its sidecar runs, but can't query it.
 package struct GuestInstance {
     package let workload: WorkloadName
     package let id: InstanceID
     package let guest: KnownGuest
 
-    /// The guests that this host's node knows; empty if no node runs.
+    /// Returns the guests that this host's node knows, or none if no node is running.
     package static func guests(_ paths: MeshPaths, includingStranded: Bool = false) -> [KnownGuest] {
-        // A node of an earlier release would let the query time out.
+        // Query only if some host is known to accept guests, because a node of an earlier release would let the query time out.
         guard KnownHosts.saved(paths).values.contains(where: \.acceptsGuests) else { return [] }
         return (try? NodeQuery.guests(paths, includingStranded: includingStranded).guests) ?? []
     }
@@ -25,7 +25,9 @@ package struct GuestInstance {
         }.sorted { ($0.workload, $0.guest.name) < ($1.workload, $1.guest.name) }
     }
 
-    /// - Parameter text: `NAME`, `NAMESPACE/NAME`, or the beginning of an instance's ID.
+    /// Returns the guest instances that match `text`.
+    ///
+    /// - Parameter text: `NAME`, `NAMESPACE/NAME`, or a prefix of an instance's ID.
     package static func named(_ text: String, in paths: MeshPaths) -> [GuestInstance] {
         let name: String = MeshNames.dashed(text)
         return all(in: paths).filter {
@@ -59,12 +61,13 @@ extension [GuestInstance] {
         return table.text
     }
 
-    /// The member for a JSON report, which is absent if there are no guests.
+    /// The `guests` member of a JSON report; empty if there are no guests.
     package var members: [JSON.Member] {
         isEmpty ? [] : [JSON.Member(key: "guests", value: .list(map(\.json)))]
     }
 
-    /// Tells where these instances run, and where to look instead; nil if there are none.
+    /// Returns an error that names the guests in which these instances run, and says to act there instead. Returns nil if there
+    /// are no instances.
     package func redirection(for what: String = "run this command") -> CommandError? {
         guard !isEmpty else { return nil }
         let workloads: String = Set(map(\.workload.description)).sorted().joined(separator: ", ")
@@ -77,7 +80,7 @@ extension [GuestInstance] {
             fix: "\(what) in the guest's sidecar container, with docker exec or kubectl exec")
     }
 
-    /// The same as a line of text; empty if there are no instances.
+    /// Returns the message of `redirection` as a line of text, or an empty string if there are no instances.
     package func note(_ what: String) -> String {
         redirection(for: what).map { Table.visible("\($0.what); \($0.fix)") + "\n" } ?? ""
     }

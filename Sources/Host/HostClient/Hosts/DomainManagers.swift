@@ -1,4 +1,4 @@
-// The domain's managers as this host sees them, and the command that helps where none can be reached.
+// The domain's manager hosts as this host sees them, with advice for the case that none is reachable.
 
 import Glibc
 import HostSupport
@@ -11,11 +11,11 @@ import Workloads
 package struct DomainManagers {
     package let files: TrustFiles
     package let hosts: [KnownHost]
-    /// See `HostMembership.problem`.
+    /// The reason why this host can't run workloads, if any. See `HostMembership.problem`.
     let problem: Finding?
     let revoked: Set<[UInt8]>
 
-    /// Nil where there is no trust domain yet. Without a node no host is known.
+    /// Fails if there is no trust domain yet. `hosts` is empty if no node is running.
     package init?(_ paths: MeshPaths) throws(CommandError) {
         guard let files = try TrustFiles(paths) else { return nil }
         self.files = files
@@ -37,7 +37,7 @@ package struct DomainManagers {
 
     package var isStandby: Bool { roster.standbys.contains { $0.hostKeyID == ownKeyID } }
 
-    /// This host's own takeover, where it has made one.
+    /// The statement by which this host took over as manager, if it has done so.
     package var takeover: ManagerStatement? {
         roster.statements.first { $0.kind == .takeover && $0.hostKeyID == ownKeyID }
     }
@@ -50,16 +50,16 @@ package struct DomainManagers {
         roster.standbys.contains { $0.hostKeyID == host.issuerKeyID }
     }
 
-    /// As `mesh hosts` prints it.
+    /// Returns a host's role as `mesh hosts` prints it.
     package func role(of host: KnownHost) -> String {
         if manages(host) { return "manager" }
         let roles = (host.mayOperate ? ["operator"] : []) + (mayTakeOver(host) ? ["standby"] : [])
         return roles.isEmpty ? "-" : roles.joined(separator: ", ")
     }
 
-    /// The managers that have answered within the last ten minutes.
+    /// Returns the managers that have responded within the last ten minutes, each with the time left until a takeover is allowed.
     ///
-    /// - Parameter ending: key ids of issuers that count as revoked.
+    /// - Parameter ending: the key IDs of issuers to treat as revoked.
     package func waits(besides ending: [[UInt8]] = []) -> [(host: KnownHost, left: MonotonicTime.Duration)] {
         let silence = Limits.takeoverSilence.shortened(
             toSeconds: getenv(Takeover.variable).map { String(cString: $0) })
@@ -69,15 +69,15 @@ package struct DomainManagers {
         .waits(for: roster)
     }
 
-    /// Advice for a domain without a reachable manager. Nil where a manager answers, or the root is kept offline.
+    /// Advice for a domain without a reachable manager. Nil if a manager responds, or the root key is stored offline.
     package var wayOut: String? {
-        // The managers may be well, and refuse this host.
+        // Don't advise a takeover if this host has a problem itself, because the managers may be running and refusing it.
         guard problem == nil else { return nil }
         guard files.bundle.isLocal, !isManager, !hosts.contains(where: { $0.isHere && manages($0) }) else {
             return nil
         }
         guard let lost = roster.managers.first?.host else {
-            // Earlier releases don't say which host has the root.
+            // The roster is empty under earlier releases, which don't record which host has the root key.
             let missing = hosts.filter { !$0.isHere }.map(\.name)
             guard let first = missing.first else { return nil }
             return "if the first host is permanently lost, take over here: mesh hosts remove "
@@ -91,7 +91,7 @@ package struct DomainManagers {
         return "\(reason) here: mesh hosts remove \(lost) --take-over"
     }
 
-    /// Advice for a host that is no manager.
+    /// Advice for a user who runs a manager's command on a host that isn't a manager.
     var advice: String {
         if let problem { return "\(problem.text); \(problem.fix)" }
         if let wayOut { return wayOut }
@@ -116,14 +116,14 @@ package struct DomainManagers {
             fix: managers.advice)
     }
 
-    /// Has the node look at the bundle that its issuer has written, and tell its neighbours.
+    /// Makes the node reload the trust bundle that its issuer has written, and announce it to its neighbours.
     package static func spread(_ paths: MeshPaths) throws(CommandError) {
         guard let node = try NodeQuery(paths) else { return }
         node.send(.status)
         _ = node.receive(within: 5)
     }
 
-    /// - Returns: false where the bundle doesn't satisfy `isDone` in time.
+    /// Waits until the trust bundle's manager roster satisfies `isDone`. Returns false on timeout.
     package static func wait(_ paths: MeshPaths, seconds: Int, until isDone: (ManagerRoster) -> Bool) -> Bool
     {
         let deadline = MonotonicTime.awakeMilliseconds() + seconds * 1000

@@ -1,4 +1,4 @@
-// Whether this machine is still a host of its domain, for the commands that would otherwise show a domain without problems.
+// Checks whether this machine is still a host of its domain, for commands that would otherwise show a domain without problems.
 
 import HostSupport
 import Identity
@@ -17,7 +17,7 @@ package enum HostMembership {
         return HostDismissal(of: issuer, trust, cloned: cloned, paths)
     }
 
-    /// The reason for which this host runs nothing, and its remedy; nil where there is none.
+    /// Returns the reason why this host can't run workloads, with its remedy, or nil if there is none.
     package static func problem(_ paths: MeshPaths) -> Finding? {
         if let dismissal = dismissal(paths) { return .bad("host", dismissal.what, fix: dismissal.fix) }
         guard let files = try? TrustFiles(paths), let issuer = invalidIssuer(files) else { return nil }
@@ -29,8 +29,8 @@ package enum HostMembership {
             fix: "if the clock is right, renew it: mesh invite on a manager, and mesh join TOKEN here")
     }
 
-    /// This host's certificate, if it isn't valid by this clock and a join token renews it. A manager renews its own, and a root
-    /// that is kept offline does it by `mesh trust sign`.
+    /// Returns this host's certificate if it isn't valid now and must be renewed with a join token. That excludes managers, which
+    /// renew their own, and domains with an offline root, which use `mesh trust sign`.
     package static func invalidIssuer(_ files: TrustFiles) -> Certificate? {
         guard let issuer = files.issuer, case let now = KeyFiles.now(),
             issuer.notAfter <= now || now + Limits.peerClockSkew < issuer.notBefore, files.bundle.isLocal,
@@ -40,9 +40,9 @@ package enum HostMembership {
         return issuer
     }
 
-    /// Lines about hosts that have been away for so long that their certificates may have expired. Pure.
+    /// Returns warnings about hosts that have been offline for so long that their certificates may have expired. Does no I/O.
     package static func absences(_ hosts: [KnownHost], at now: WallTime) -> [String] {
-        // A host that is connected is renewed at half of its certificate's life.
+        // The threshold is half the certificate lifetime, because a connected host's certificate is renewed at that age.
         hosts.filter { !$0.isHere && $0.lastSeen + Limits.issuerLifetime / 2 <= now }.map {
             "the certificate of \($0.name) may have expired while it was offline; "
                 + "if it is up but not responding:"
@@ -52,7 +52,7 @@ package enum HostMembership {
 }
 
 extension CommandOutput {
-    /// Adds a problem as a warning, and fails.
+    /// Returns this output with `problem` appended as a warning and exit code 1, or unchanged if `problem` is nil.
     package func failing(by problem: Finding?) -> CommandOutput {
         guard let problem else { return self }
         return CommandOutput(text: text, exitCode: 1, warning: warning + problem.warning)

@@ -1,4 +1,4 @@
-// The workload by which a host gives its images to the others: `mesh/images-HOST`.
+// The workload through which a host serves its images to other hosts: `mesh/images-HOST`.
 
 import Applications
 import ConfigFiles
@@ -11,7 +11,7 @@ import Workloads
 package enum ImageHost {
     package static let prefix = "images-"
 
-    /// This host's name in the domain; nil if it hasn't joined one.
+    /// Returns this host's name in the domain, or nil if it hasn't joined one.
     package static func ownName(_ paths: MeshPaths) -> String? {
         guard let issuer = ((try? TrustFiles(paths)) ?? nil)?.issuer, case .host(let host)? = issuer.subject
         else {
@@ -20,7 +20,7 @@ package enum ImageHost {
         return host
     }
 
-    /// Makes the image server a managed workload. A failure is ignored.
+    /// Starts the image server as a managed workload. Errors are ignored.
     package static func begin(_ runner: RunnerClient) {
         let paths = runner.paths
         guard let host = ownName(paths), let name = try? WorkloadName(namespace: "mesh", name: prefix + host),
@@ -43,7 +43,7 @@ package enum ImageHost {
         _ = try? runner.ask(.keep(spec.encoded(), restarts: false))
     }
 
-    /// This host's managed image servers, under any of its present or former names.
+    /// Returns this host's managed image servers, under its current or any former name.
     package static func kept(_ runner: RunnerClient) throws(CommandError) -> [WorkloadName] {
         try runner.list().map(\.workload).filter { $0.namespace == "mesh" && $0.name.hasPrefix(prefix) }
     }

@@ -6,10 +6,10 @@ import SidecarProtocol
 import SystemIO
 import Workloads
 
-/// A question to this host's issuer about other hosts.
+/// Sends requests about other hosts to this host's certificate issuer.
 package enum IssuerLink {
-    /// Also waits for an issuer that is just making the first trust domain: a node that has just started opens its
-    /// own socket before.
+    /// Sends a request to the issuer. Waits up to 5 s for its socket, because a node that has just started opens its own socket
+    /// while the issuer is still creating the first trust domain.
     package static func ask(_ order: HostOrder, _ paths: MeshPaths) throws(CommandError) {
         let deadline = MonotonicTime.awakeMilliseconds() + 5_000
         while MonotonicTime.awakeMilliseconds() < deadline {

@@ -1,4 +1,4 @@
-// mesh-node's systemd unit, which brings back a node that other hosts need after a reboot.
+// mesh-node's systemd unit, which restarts the node after a reboot because other hosts need it.
 
 import Glibc
 import HostSupport
@@ -6,17 +6,18 @@ import Workloads
 
 package struct NodeUnit {
     private let unit = ServiceUnit("mesh-node.service")
-    /// The node for all users has a unit of its own, which starts it again by itself, and which this unit would end.
+    /// Whether the node is the system-wide one. That node has its own unit, which restarts it automatically and which this unit
+    /// would stop.
     private let isShared: Bool
 
     package init(_ paths: MeshPaths) { isShared = paths.domain != paths.state }
 
-    /// Starts the unit, where it is installed and responsible for this node.
+    /// Starts the unit if it is installed and responsible for this node. Returns whether systemd takes care of the node.
     func start() -> Bool { isShared || isUsable && unit.control(["--quiet", "start", unit.name]) }
 
-    /// Enables the unit at boot, as far as this user may.
+    /// Enables the unit at boot, as far as this user is permitted.
     ///
-    /// - Returns: what is left to be typed, and by whom; nil where nothing is.
+    /// - Returns: instructions for the remaining manual step, or nil if there is none.
     package func enable() -> String? {
         // A node with custom directories is treated as an experiment.
         guard !hasOwnDirectories, !isShared else { return nil }

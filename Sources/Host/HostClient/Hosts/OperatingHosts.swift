@@ -1,4 +1,4 @@
-// Which hosts may operate the domain: what to say on one that may not, and where only one may.
+// Advice and findings about which hosts may operate the domain: for a host that may not, and for a domain in which only one may.
 
 import HostSupport
 import Identity
@@ -7,9 +7,9 @@ import SidecarProtocol
 import Workloads
 
 package enum OperatingHosts {
-    /// Advice for a host that lacks an operator's or a policy key.
+    /// Returns advice for a host that lacks an operator key or a policy key.
     ///
-    /// - Parameter subcommand: by which a key is made here, and signed where the root is.
+    /// - Parameter subcommand: the command that creates the key here, to be signed with the root key.
     package static func advice(_ paths: MeshPaths, or subcommand: String) -> String {
         let domain = try? DomainManagers(paths)
         if let domain, domain.problem != nil { return domain.advice }
@@ -27,7 +27,7 @@ package enum OperatingHosts {
         hosts.isEmpty ? nil : hosts.map(\.name).joined(separator: " or ")
     }
 
-    /// Nothing for a domain of one host.
+    /// Returns the `mesh check` findings about the domain's managers and operators. A healthy single-host domain has none.
     package static func findings(_ paths: MeshPaths) -> [Finding] {
         if let problem = HostMembership.problem(paths) { return [problem] }
         guard let domain = try? DomainManagers(paths) else { return [] }
@@ -51,7 +51,8 @@ package enum OperatingHosts {
         }
     }
 
-    /// An earlier release left the inviting host out until it applied something.
+    /// Reports that this host doesn't take part in deployments yet. An earlier release left the inviting host out until it
+    /// applied something.
     private static func absence(_ paths: MeshPaths) -> [Finding] {
         guard DomainHosts.couldTakePart(paths), FileStatus(paths.managedDirectory(.domainStore)) == nil,
             let host = ImageHost.ownName(paths)
@@ -79,7 +80,7 @@ package enum OperatingHosts {
         ]
     }
 
-    /// The finding for a domain whose root is kept offline.
+    /// Returns the finding about operator hosts, for a domain whose root key is stored offline.
     private static func operators(among hosts: [KnownHost]) -> Finding {
         let able = hosts.filter(\.mayOperate)
         guard able.count < 2 else {

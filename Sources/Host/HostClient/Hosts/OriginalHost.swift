@@ -1,5 +1,6 @@
-// Whether the host of a backup still runs: its node is called at its last addresses, and shows its certificate in the
-// second message of the handshake. The third is never sent, so that no node takes the caller for that host.
+// Checks whether the host that a backup came from is still running. Its node is contacted at its last addresses, and presents its
+// certificate in the second handshake message. The third message is never sent, so that no node mistakes the caller for that
+// host.
 
 import Glibc
 import HostSupport
@@ -10,7 +11,7 @@ import SystemIO
 import Workloads
 
 package enum OriginalHost {
-    /// The endpoint at which the original host answers; nil if it doesn't.
+    /// Returns the endpoint at which the original host responds, or nil if it doesn't.
     package static func place(of label: BackupLabel) throws(CommandError) -> Endpoint? {
         let identity = label.identity
         let credential = Credential(
@@ -49,7 +50,8 @@ package enum OriginalHost {
         guard length.count == 2 else { return false }
         let message = FileBytes.read(socket, upTo: Int(length[0]) << 8 | Int(length[1])) ?? []
         do throws(SessionError) { _ = try session.receive(length + message, at: now) } catch {
-            // A node of the domain, certified by a root that is newer than the backup: it may be the original.
+            // Treat an untrusted peer as the original, because it may be a node of the domain that was certified by a root newer
+            // than the backup.
             if case .untrusted = error { return true }
             return false
         }

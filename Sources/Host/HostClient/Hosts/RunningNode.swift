@@ -1,4 +1,4 @@
-// The host's node for commands that need one: found, or started, with the config file as it is now.
+// Gives commands access to the host's node. Starts the node if needed, or makes a running one reload its config file.
 
 import CLinuxShims
 import Glibc
@@ -43,9 +43,9 @@ package struct RunningNode {
         }
     }
 
-    /// Starts the node in a session of its own, and with nothing of this process that a later launch would miss.
+    /// Starts the node in its own session, with a clean environment and default limits, so that it doesn't depend on this process.
     private static func start(_ directories: MeshDirectories) throws(CommandError) {
-        // Directories that were named by options are the node's, too.
+        // Pass on the directories that were given as command-line options.
         if let directory = directories.runtimeDirectory { setenv("MESH_RUNTIME_DIR", directory, 1) }
         if let directory = directories.stateDirectory { setenv("MESH_STATE_DIR", directory, 1) }
         guard let program = ProgramSearch.own("mesh-node") else {
@@ -66,7 +66,7 @@ package struct RunningNode {
         }
     }
 
-    /// The environment that mesh-launch gives a node: variables that locate directories and programs, and mesh's own.
+    /// Returns the environment that mesh-launch gives a node: variables that locate directories and programs, and mesh's own.
     private static func environment() -> [String] {
         let kept = [
             "HOME", "PATH", "LANG", "XDG_RUNTIME_DIR", "XDG_STATE_HOME", "XDG_CONFIG_HOME", "XDG_CACHE_HOME",
@@ -87,7 +87,7 @@ package struct RunningNode {
         return variables
     }
 
-    // MARK: Questions
+    // MARK: Queries
 
     private enum Reply {
         case status(NodeStatus)
@@ -117,7 +117,8 @@ package struct RunningNode {
         }
     }
 
-    /// Tells the node to admit a host that knows the secret. The node listens once it has a certificate.
+    /// Instructs the node to admit a joining host or guest that knows the secret. Retries for 10 s, because the node listens only
+    /// once it has a certificate.
     ///
     /// - Parameter message: `invite` or `inviteGuests`.
     package func expect(_ message: ClientMessage) throws(CommandError) {
@@ -135,7 +136,7 @@ package struct RunningNode {
         }
     }
 
-    /// Whether other hosts can connect to this one, as the inviting host has tried; nil where it hasn't said so.
+    /// Returns whether the inviting host could connect back to this host, or nil if it hasn't reported that in time.
     package func isReachable(within seconds: Int) throws(CommandError) -> Bool? {
         let deadline = MonotonicTime.awakeMilliseconds() + seconds * 1000
         while MonotonicTime.awakeMilliseconds() < deadline {

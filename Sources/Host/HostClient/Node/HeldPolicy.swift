@@ -1,4 +1,4 @@
-// The policies that this host's node holds, and the one that may follow them.
+// Reads and verifies the signed policies that this host's node has stored.
 
 import Glibc
 import HostSupport
@@ -9,12 +9,12 @@ import SystemIO
 import Workloads
 
 package enum HeldPolicy {
-    /// Nil where the domain has none yet. Its signature is checked, as every reader does.
+    /// Returns the current policy after verifying its signature, or nil if the domain has none yet.
     package static func read(_ paths: MeshPaths) throws(CommandError) -> SignedPolicy? {
         try all(paths).standing.first
     }
 
-    /// Includes concurrent policies, which were signed on hosts that hadn't heard of each other.
+    /// Returns all stored policies, including concurrent ones that were signed on hosts that hadn't heard of each other.
     package static func all(_ paths: MeshPaths) throws(CommandError) -> [SignedPolicy] {
         guard let files = try TrustFiles(paths) else { return [] }
         var policies: [SignedPolicy] = []
@@ -22,7 +22,7 @@ package enum HeldPolicy {
             let bytes = try FileContent.read(path, atMost: Limits.policyBytesMaximum + 1)
             do throws(PolicyError) {
                 let policy = try SignedPolicy(canonical: bytes)
-                // A removed manager has signed it, and the policy that removes that manager is on its way.
+                // Skip a policy signed by a removed manager. The policy that removes that manager is still to arrive.
                 if files.bundle.isCutOff(policy.certificate) { continue }
                 try files.bundle.verify(policy)
                 if !policies.contains(where: { $0.head == policy.head }) { policies.append(policy) }
@@ -38,15 +38,15 @@ package enum HeldPolicy {
         return policies
     }
 
-    /// All held policies, merged and compiled for decisions.
+    /// Returns all stored policies, merged and compiled for authorization decisions.
     package static func compiled(_ paths: MeshPaths) throws(CommandError) -> CompiledPolicy? {
         let policies = try all(paths)
         guard let first = policies.first, let document = PolicyDocument.joined(policies) else { return nil }
         return CompiledPolicy(document, head: first.head)
     }
 
-    /// The revoked keys of issuers, operators and policies. An unreadable policy revokes nothing: receivers of anything signed
-    /// here check it against their own.
+    /// Returns the IDs of the revoked issuer, operator and policy keys. An unreadable policy is skipped, because receivers check
+    /// anything signed here against their own policy.
     package static func revokedKeyIDs(_ paths: MeshPaths) -> Set<[UInt8]> {
         paths.policyFiles.compactMap { path -> SignedPolicy? in
             guard FileStatus(path) != nil,

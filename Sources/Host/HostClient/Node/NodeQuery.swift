@@ -10,7 +10,7 @@ import Workloads
 package struct NodeQuery: ~Copyable {
     package enum Reading: Equatable {
         case message(NodeMessage)
-        /// The node has closed: it has ended.
+        /// The node closed the connection because it has exited.
         case end
         case silence
         case malformed
@@ -18,7 +18,7 @@ package struct NodeQuery: ~Copyable {
 
     private let connection: FrameConnection
 
-    /// Nil where no node runs.
+    /// Connects to the node. Fails if no node is running.
     package init?(_ paths: MeshPaths) throws(CommandError) {
         guard
             let connection = try FrameConnection(
@@ -27,10 +27,10 @@ package struct NodeQuery: ~Copyable {
         self.connection = connection
     }
 
-    /// Sends a message. If the node has gone, the next read reports that.
+    /// Sends a message. If the node has exited, the next read reports that.
     package func send(_ message: ClientMessage) { connection.send(message.encoded()) }
 
-    /// The next message, within `seconds`.
+    /// Waits up to `seconds` for the next message.
     package func receive(within seconds: Int) -> Reading {
         switch connection.receive(within: seconds) {
         case .frame(let body): (try? NodeMessage(canonical: body)).map { .message($0) } ?? .malformed
@@ -44,7 +44,7 @@ package struct NodeQuery: ~Copyable {
         try ask(.hosts, paths) { if case .hosts(let hosts) = $0 { hosts } else { nil } }
     }
 
-    /// The guests by name, and the hosts whose guests the node can't know.
+    /// Returns the guests sorted by name, and the hosts whose guests the node can't know.
     package static func guests(_ paths: MeshPaths, includingStranded: Bool = false) throws(CommandError) -> (
         guests: [KnownGuest], unlistedHosts: [String]
     ) {

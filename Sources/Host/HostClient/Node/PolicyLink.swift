@@ -1,4 +1,4 @@
-// Exchanges policies with the node: this side states a policy's head, and the node requests what it lacks.
+// Sends policies to the node: this side announces a policy's head (its identifier), and the node requests the parts that it lacks.
 
 import Glibc
 import HostSupport
@@ -11,15 +11,15 @@ import Workloads
 package struct PolicyLink: ~Copyable {
     private let client: NodeQuery
 
-    /// Nil where no node runs.
+    /// Connects to the node. Fails if no node is running.
     package init?(_ paths: MeshPaths) throws(CommandError) {
         guard let client = try NodeQuery(paths) else { return nil }
         self.client = client
     }
 
-    /// Hands a policy over, to the node or, where none runs, to the disk for the next one.
+    /// Sends a policy to the node or, if none is running, writes it to disk for the next node.
     ///
-    /// - Returns: whether a node has it.
+    /// - Returns: whether a running node has the policy.
     package static func send(_ policy: SignedPolicy, _ paths: MeshPaths) throws(CommandError) -> Bool {
         if let link = try PolicyLink(paths) {
             try link.hand(over: policy)
@@ -27,13 +27,13 @@ package struct PolicyLink: ~Copyable {
         }
         try KeyFiles.makeDirectory(paths.policyDirectory)
         try KeyFiles.replace(paths.policyFile, policy.encoded)
-        // A node that started meanwhile may have read the previous policy.
+        // Try again, because a node that started meanwhile may have read the previous policy.
         guard let link = try PolicyLink(paths) else { return false }
         try link.hand(over: policy)
         return true
     }
 
-    /// States the head, answers the node's requests, and returns once the node states the same head.
+    /// Announces the policy's head, serves the node's requests, and returns once the node announces the same head.
     private func hand(over policy: SignedPolicy) throws(CommandError) {
         client.send(.policy(.request(policy.head, offset: 0)))
         client.send(.policy(.head(policy.head)))
@@ -73,7 +73,7 @@ package struct PolicyLink: ~Copyable {
         }
     }
 
-    /// Sends a beacon. False where the node has gone.
+    /// Sends a beacon (a signed proof that the policy is current). Returns false if the node doesn't respond.
     package func send(beacon: [UInt8]) throws(CommandError) -> Bool {
         client.send(.policy(.beacon(beacon)))
         // The answer to a following status request confirms that the beacon was read.

@@ -4,7 +4,7 @@ import SidecarProtocol
 import Workloads
 
 extension AddressBook {
-    /// By the orders that this host has stored. Nil before the first launch has made a domain.
+    /// Builds the address book from the deployment orders that this host has stored. Fails if no trust domain was created yet.
     package init?(_ paths: MeshPaths) {
         guard let domain = (try? TrustFiles(paths))??.bundle.id else { return nil }
         let specs: [WorkloadSpec] = StoredOrders.specs(in: paths).sorted { $0.key < $1.key }.map(\.value)

@@ -1,4 +1,5 @@
-// The findings of `mesh check` about the domain as it is now: silent hosts, waiting services, failing updates, and mesh's own parts.
+// The findings of `mesh check` about the domain's current state: unresponsive hosts, waiting services, failing updates, and
+// mesh's own workloads.
 
 import AgentLogic
 import HostSupport
@@ -32,7 +33,7 @@ package enum DomainChecks {
             }
             let isAlone: Bool = hosts.count > 2 && hosts.filter(\.isAlive).count <= 1
             found += hosts.filter { !$0.isAlive }.map { silence(of: $0, isAlone: isAlone) }
-            // `VolumeChecks` has those that wait for a decision about their data.
+            // Skip services that wait for a decision about their data, because `VolumeChecks` reports them.
             found += try PendingWorkload.all(domain).filter { !$0.isHeld }.map { work in
                 .bad(
                     "services", "\(work.workload) waits: \(work.reason)",
@@ -46,9 +47,9 @@ package enum DomainChecks {
         }
     }
 
-    /// Missing heartbeats don't tell on which side the trouble is.
+    /// Returns the finding for a host whose heartbeats are missing, which may be a problem on either side.
     ///
-    /// - Parameter isAlone: this host hears none of several others.
+    /// - Parameter isAlone: whether this host receives heartbeats from none of several other hosts.
     private static func silence(of host: ViewedHost, isAlone: Bool) -> Finding {
         let name: String = host.hostStatus.host
         let remedy: String = "power it on, or remove it: mesh hosts remove \(name)"

@@ -1,4 +1,5 @@
-// Sends several orders that the runner takes together, and only if it still has the orders that their author saw.
+// Sends a batch of deployment orders that the runner applies atomically, and only if its current orders are still those that the
+// author saw.
 
 import HostSupport
 import Identity
@@ -10,13 +11,13 @@ import Workloads
 extension DomainHosts {
     package struct BatchEntry {
         package let subject: PlacementOrder.Subject
-        /// Nil if the workload is to have no order so far.
+        /// The order that this one is expected to replace; nil if the workload is expected to have none.
         package let expected: PlacementOrder.Subject?
-        /// Holds in the order's place if its version fails before it has proved itself.
+        /// The order that replaces this one if the new version fails during its trial.
         package var fallback: PlacementOrder.Subject?
-        /// A signed order that `mesh rollback` is to return to.
+        /// The signed order that `mesh rollback` should return to.
         package var former: [UInt8]?
-        /// See `PlacementOrder`.
+        /// This and the following fields are copied into the `PlacementOrder`, which documents them.
         package var stopTimeout: MonotonicTime.Duration?
         package var isUnstarted: Bool = false
         package var restartsInPlace: Bool = false
@@ -30,19 +31,22 @@ extension DomainHosts {
         }
     }
 
-    /// An order that the runner has verified already.
+    /// Fetches an order from the runner without verifying it, because the runner already has.
     package func acceptedOrder(_ request: RunnerRequest) throws(CommandError) -> PlacementOrder? {
         guard case .order(let bytes?) = try ask(request) else { return nil }
         return PlacementOrder(accepted: bytes)
     }
 
-    /// The time that a batch of these orders would get. If two batches cross, the later one wins all workloads that both name.
+    /// Returns the timestamp that a batch of these orders would get. If two batches are concurrent, the later one wins for all
+    /// workloads that both name.
     package func nextTime(for subjects: [PlacementOrder.Subject]) -> WallTime {
         subjects.map { stamped($0).issuedAt }.max() ?? WallTime.current()
     }
 
-    /// - Parameter given: a time that was chosen in advance; nil for `nextTime`.
-    /// - Returns: false if another order holds than an entry expects. Nothing has changed then.
+    /// Submits a batch of orders.
+    ///
+    /// - Parameter given: a timestamp that was chosen in advance; nil for `nextTime`.
+    /// - Returns: false, with nothing changed, if a current order differs from the one that its entry expects.
     package func place(_ entries: [BatchEntry], at given: WallTime? = nil) throws(CommandError) -> Bool {
         var orders: [PlacementOrder] = entries.map { stamped($0.subject) }
         let time: WallTime = given ?? orders.map(\.issuedAt).max() ?? WallTime.current()
@@ -72,7 +76,7 @@ extension DomainHosts {
         return try ask(.commit) == .done
     }
 
-    /// Serves a host whose installed `mesh-runner` is still that of an earlier release.
+    /// Submits the orders one at a time, for a `mesh-runner` of an earlier release that doesn't support batches.
     private func placeSingly(_ entries: [BatchEntry], _ requests: [RunnerRequest]) throws(CommandError)
         -> Bool
     {

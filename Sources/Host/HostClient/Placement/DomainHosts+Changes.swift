@@ -30,7 +30,7 @@ extension DomainHosts {
         }
     }
 
-    /// Changes a host's duty or labels.
+    /// Changes a host's duty (such as cordoned or drained) or labels.
     ///
     /// - Parameter keyID: see `PlacementOrder.hostKeyID`.
     /// - Returns: the new settings.
@@ -38,7 +38,7 @@ extension DomainHosts {
     package func changeHost(
         _ name: String, keyID: [UInt8]? = nil, _ derive: (inout OrderedHostSettings) throws -> Void
     ) throws -> OrderedHostSettings {
-        // A host's own order has no name, so that it survives a change of that name.
+        // A local host order omits the host's name, so that it survives a rename of the host.
         let subjectName: String = scope == .host ? "" : name
         let last: PlacementOrder? = StoredOrders.order(
             PlacementOrder.key(ofHost: subjectName), scope, in: runner.paths)

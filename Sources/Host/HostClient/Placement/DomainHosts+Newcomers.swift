@@ -1,4 +1,4 @@
-// Hosts that have just joined. Their nodes are connected when `mesh join` returns, and their first statuses follow later.
+// Waits for hosts that have just joined. Their nodes are connected when `mesh join` returns, but their first statuses arrive later.
 
 import AgentLogic
 import HostSupport
@@ -16,7 +16,7 @@ extension DomainHosts {
         guard scope == .domain else { return }
         let begin = MonotonicTime.awakeMilliseconds()
         var isTold = false
-        // The node knows which hosts are new, and doesn't report changes.
+        // Poll, because only the node knows which hosts are new, and it doesn't report changes.
         try runner.wait(
             deadline: begin + DomainHosts.beginningMilliseconds, recheck: RunnerClient.clockRecheck
         ) { () throws(CommandError) in
@@ -32,8 +32,8 @@ extension DomainHosts {
         }
     }
 
-    /// Whether a host that has just joined has no final answer yet. It sends its first status late, and then lacks the order's key
-    /// for a moment.
+    /// Returns whether a host that has just joined has no final answer yet. Such a host sends its first status late, and then
+    /// briefly lacks the key to decrypt the order.
     func awaitsNewHost(_ answers: [HostAnswer]) -> Bool {
         let heard = answers.filter { $0.refusal?.kind != .obstacle }.map(\.host)
         return newHosts().contains { !heard.contains($0) }
@@ -46,14 +46,14 @@ extension DomainHosts {
         let givenUp = try placed().formerStatuses.map(\.host)
         let known = KnownHosts.saved(runner.paths)
         return silent.filter { host in
-            // The names come with a host's first announcement. The domain's first host has `*/*` alone.
+            // The workload names that a host may run arrive with its first announcement. The domain's first host has only `*/*`.
             let names = known[host]?.names ?? []
             return !givenUp.contains(host)
                 && (names.allSatisfy { $0 == .everything } || DomainHosts.couldTakePart(running: names))
         }
     }
 
-    /// To a host that has just joined, all others are new.
+    /// Returns the connected hosts that this host first saw only recently. On a host that has just joined, that is all others.
     private func newHosts() -> [String] {
         let now = Int64(WallTime.currentSeconds()) * 1_000
         return otherHosts().filter { host in

@@ -14,7 +14,7 @@ extension DomainHosts {
         return list
     }
 
-    /// Whether this host's operator's key is for that name.
+    /// Returns whether this host may deploy the workload: its operator key covers the name, or the scope is local.
     package func mayOperate(_ name: WorkloadName) -> Bool {
         key?.certificate.contents.names.contains { $0.matches(name) } ?? (scope == .host)
     }

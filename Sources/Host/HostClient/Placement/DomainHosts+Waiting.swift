@@ -1,4 +1,4 @@
-// Waiting until the hosts have followed an order, or until it is clear that they won't.
+// Waits until the hosts have carried out a deployment order, or until it is clear that they won't.
 
 import AgentLogic
 import HostSupport
@@ -15,19 +15,19 @@ extension DomainHosts {
         case failed(String, fix: String)
     }
 
-    /// A wait that takes longer is reported, with its reason.
+    /// How long a command waits before it prints the reason for waiting.
     static let silentMilliseconds = 2_000
-    /// The time that other hosts have to answer an order, before their answers count.
+    /// How long the other hosts get to react to an order before their answers are evaluated.
     private static let answerMilliseconds = 1_500
-    /// The time that a home has to examine a volume again, and to report the result.
+    /// How long a volume's home host gets to examine the volume again and report the result.
     private static let examinationMilliseconds = 5_000
 
     /// Waits until the ordered instances run, and those that they replace have exited.
     ///
     /// - Parameters:
-    ///   - version: that of the order which was sent; nil for the one that holds now.
-    ///   - isChange: one instance has to show that the new version works.
-    ///   - awaitsOnlyLaunch: an instance counts once its program has been executed, even if it has failed since.
+    ///   - version: the version of the order that was sent; nil for the current order.
+    ///   - isChange: whether one instance must show that the new version works.
+    ///   - awaitsOnlyLaunch: whether it is enough that each program was executed, even if it has failed since.
     ///   - deadline: in `MonotonicTime.awakeMilliseconds`.
     package func waitUntilPlaced(
         _ name: WorkloadName, version: UInt64? = nil, isChange: Bool = false, awaitsHealth: Bool = false,
@@ -46,7 +46,8 @@ extension DomainHosts {
                 return try outcome(of: name, running: progress.running, view, &retirement, deadline: deadline)
             }
             if awaitsOnlyLaunch, let found = try launched(name, view), found.count >= progress.wanted {
-                // A predecessor stays until its successor is healthy, which such a command doesn't wait for.
+                // Don't wait for predecessors to exit, because they stay until their successors are healthy, which this command
+                // doesn't wait for.
                 guard found.allSatisfy({ $0.claim.standing == .ready }) else { return .runs(found) }
                 return try outcome(of: name, running: found, view, &retirement, deadline: deadline)
             }
@@ -86,7 +87,7 @@ extension DomainHosts {
         }
     }
 
-    /// The instances of the newest version; nil unless each has executed its program.
+    /// Returns the instances of the newest version, or nil unless each has executed its program.
     private func launched(_ name: WorkloadName, _ view: HostPlacer) throws(CommandError) -> [PlacedInstance]?
     {
         let found: [PlacedInstance] = view.newestInstances(of: name)
@@ -97,7 +98,7 @@ extension DomainHosts {
             let rows: [ManagedWorkload] =
                 instance.host == view.hostStatus.host
                 ? try runner.list() : (others ?? []).map { $0.row(at: WallTime.current()) }
-            // A launch that can't execute its program ends with 125 to 127.
+            // A launcher that can't execute its program exits with 125 to 127.
             guard let code = rows.first(where: { $0.slot == instance.slot })?.exitCode,
                 !(125...127).contains(code)
             else { return nil }
@@ -105,9 +106,9 @@ extension DomainHosts {
         return found
     }
 
-    /// Waits until a need is met.
+    /// Waits until a dependency is satisfied.
     ///
-    /// - Returns: the reason if it won't be.
+    /// - Returns: the reason if it won't be, otherwise nil.
     package func wait(for need: Need) throws(CommandError) -> String? {
         let begin: Int = MonotonicTime.awakeMilliseconds()
         var failure: String?
@@ -129,7 +130,8 @@ extension DomainHosts {
         return failure
     }
 
-    /// The needed workload, or one that it needs in turn, if its home doesn't start it. Such a workload looks as if it were starting.
+    /// Returns the direct or transitive dependency whose home host doesn't start it, if any. Such a workload otherwise looks as
+    /// if it were starting.
     private func pendingDependency(from first: Need, _ view: HostPlacer) throws(CommandError)
         -> PendingWorkload?
     {
@@ -142,10 +144,10 @@ extension DomainHosts {
         return try PendingWorkload.onHome(self).first { chain.contains($0.workload) }
     }
 
-    /// Why the order of this version no longer holds.
+    /// Returns a failure that explains why the order of this version is no longer current.
     private func replaced(_ name: WorkloadName, _ version: UInt64?) throws(CommandError) -> Outcome {
         var found: (host: String, setback: Setback)?
-        // Another host's status may come a moment after its order.
+        // Wait briefly, because the status that gives the reason may arrive just after the replacing order.
         try runner.wait(deadline: MonotonicTime.awakeMilliseconds() + (scope == .host ? 10 : 1_000)) {
             () throws(CommandError) in
             found = try view().setbacks.first { _, setback in
@@ -171,7 +173,7 @@ extension DomainHosts {
         return .failed(what + data, fix: "see mesh logs \(name), and mesh history \(name)")
     }
 
-    /// Waits until no living host has an instance of these workloads.
+    /// Waits until no live host has an instance of these workloads.
     package func waitUntilEnded(_ names: [WorkloadName]) throws(CommandError) {
         try runner.wait(deadline: nil) { () throws(CommandError) in
             try !all().contains { host in
@@ -180,12 +182,14 @@ extension DomainHosts {
         }
     }
 
-    /// The hosts that don't answer, and that ran the workload when they were last heard.
+    /// Returns the unresponsive hosts that were running the workload according to their last status.
     package func silentHosts(running name: WorkloadName) throws(CommandError) -> [String] {
         try all().filter { !$0.isAlive && $0.hostStatus.runs(name) }.map(\.hostStatus.host).sorted()
     }
 
-    /// - Parameter hasSettled: whether a volume's hold is likely to come from an examination for this order.
+    /// Returns a failure if the deployment can't succeed, or nil to keep waiting.
+    ///
+    /// - Parameter hasSettled: whether enough time has passed that a blocked volume probably reflects an examination for this order.
     private func failure(
         of name: WorkloadName, _ progress: Progress, _ waitReason: WaitReason?, _ view: HostPlacer,
         hasSettled: Bool
@@ -219,7 +223,8 @@ extension DomainHosts {
                     "waits for \(held.workload), which cannot start: \(held.reason)",
                     fix: held.advice.joined(separator: "; "))
             }
-            // The former instance keeps running while the runner can't store the new one, as on a full disk.
+            // Check for a refusal, because the old instance keeps running while the runner can't store the new one, for example
+            // on a full disk.
             if scope == .host, let refusal = answers.first?.refusal, refusal.kind == .obstacle {
                 return .failed(
                     "cannot start: \(refusal.reason)", fix: "the runner retries by itself; see mesh ps")
@@ -234,7 +239,7 @@ extension DomainHosts {
             "\(progress.running.count) of \(progress.wanted) instances run\(rest): \(reasons)", fix: fix)
     }
 
-    /// A workload of this host alone may depend on a workload of the domain.
+    /// Looks up an unknown dependency in the domain, because a local workload may depend on a workload of the domain.
     package func resolved(_ waitReason: WaitReason) throws(CommandError) -> WaitReason {
         guard scope == .host, case .need(let need, .unknown) = waitReason,
             let domain = try? DomainHosts(runner)

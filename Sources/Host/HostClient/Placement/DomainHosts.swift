@@ -1,4 +1,5 @@
-// The hosts of a domain, as this one's runner knows them, and orders for them. A host alone is a domain of one.
+// Queries the domain's hosts as this host's runner knows them, and submits deployment orders. A standalone host is treated as a
+// domain of one.
 
 import AgentLogic
 import Glibc
@@ -16,23 +17,23 @@ package struct DomainHosts {
 
     package let runner: RunnerClient
     package let scope: OrderScope
-    /// Nil where this host has none; its own orders need none.
+    /// This host's operator key; nil if it has none. Local orders need no key.
     package let key: OperatorKey?
     /// Whether this command made the host begin to take part in the domain.
     private var hasJustBegun = false
 
-    /// This host alone, with the orders that are for no other.
+    /// Creates a view of only this host and its local orders.
     package init(own runner: RunnerClient) {
         self.runner = runner
         scope = .host
         key = nil
     }
 
-    /// Nil where this host takes no part in a domain.
+    /// Creates a view of the domain. Fails if this host doesn't take part in one.
     ///
     /// - Parameters:
-    ///   - begins: whether a host that could take part does so from now on.
-    ///   - hasPendingInvites: whether others were just invited.
+    ///   - begins: whether a host that could take part should start doing so.
+    ///   - hasPendingInvites: whether other hosts were just invited.
     package init?(_ runner: RunnerClient, begins: Bool = false, hasPendingInvites: Bool = false) throws {
         let paths = runner.paths
         let isPart = try runner.takesPart()
@@ -45,14 +46,14 @@ package struct DomainHosts {
         key = try OperatorKey.own(paths)
     }
 
-    /// Whether there are other hosts that were let in here, or that let this one in.
+    /// Returns whether this host has admitted other hosts, or was admitted by another and may run workloads.
     package static func couldTakePart(_ paths: MeshPaths) -> Bool {
         if let register = FileStatus(paths.hostsFile), register.size > 3 { return true }
         guard let files = try? TrustFiles(paths), !files.hasRootKey else { return false }
         return couldTakePart(running: files.issuer?.contents.names ?? [])
     }
 
-    /// A host that may run only mesh's own workloads takes no part.
+    /// Returns whether a host that may run `names` takes part in deployments. A host that may run only mesh's own workloads doesn't.
     static func couldTakePart(running names: [IdentityPattern]) -> Bool {
         names.contains(.meshOwn) && names.count > 1
     }
@@ -70,14 +71,14 @@ package struct DomainHosts {
         }
     }
 
-    /// A placer with the same knowledge as this host's, for queries.
+    /// Returns a placer (scheduler) with the same knowledge as the runner's, for queries.
     package func view() throws(CommandError) -> HostPlacer {
         HostPlacer(viewing: try placed(), try all().map { ($0.hostStatus, $0.isAlive) })
     }
 
-    // MARK: Orders
+    // MARK: Deployment orders
 
-    /// The order that holds about a workload; nil where none does.
+    /// Returns a workload's current order, or its previous order if `former` is set. Returns nil if there is none.
     package func order(of name: WorkloadName, former: Bool = false) throws(CommandError) -> PlacementOrder? {
         guard case .order(let bytes?) = try ask(former ? .formerOrder(name) : .order(name)) else {
             return nil
@@ -87,14 +88,14 @@ package struct DomainHosts {
         return try? PlacementOrder(canonical: bytes, verifiedBy: bundle)
     }
 
-    /// Workloads that some hosts run by an order of a removed host.
+    /// Returns the workloads that still run under an order from a removed host.
     package func orphans() throws(CommandError) -> Set<WorkloadName> {
         Set(
             try all().filter(\.isAlive).flatMap(\.hostStatus.setbacks).filter { $0.cause == .orphaned }.map(
                 \.workload))
     }
 
-    /// An order with its time and origin.
+    /// Creates an order for `subject`, with its timestamp and origin.
     func stamped(_ subject: PlacementOrder.Subject) -> PlacementOrder {
         var order = PlacementOrder(domain: key?.bundle.id, issuedAt: WallTime.current(), subject: subject)
         let last: PlacementOrder? = StoredOrders.order(order.key, scope, in: runner.paths)
@@ -118,7 +119,7 @@ package struct DomainHosts {
         return order.signed(by: key.key, certificate: key.certificate)
     }
 
-    /// A workload by the name that somebody types; nil where there is none.
+    /// Resolves a workload name as a user typed it. Returns nil if no workload, or more than one, matches.
     package func workload(called text: String) throws(CommandError) -> WorkloadName? {
         let names = try placed().works.map(\.workload)
         let text = InstanceName(text).workload
@@ -139,21 +140,21 @@ package struct DomainHosts {
             fix: "see mesh logs hosts, and mesh ps --wide")
     }
 
-    /// The hosts of the domain that have sent no status, which no answer speaks of.
+    /// Returns the domain's other hosts that are missing from `answers`, because they have sent no status.
     func unheard(_ answers: [HostAnswer]) -> [String] {
         Set(otherHosts().map(\.name)).subtracting(answers.map(\.host)).sorted()
     }
 
-    /// The other hosts that the node knows; empty if it doesn't answer.
+    /// Returns the other hosts that the node knows, or none if the node doesn't respond.
     func otherHosts() -> [KnownHost] {
         ((try? NodeQuery.hosts(runner.paths)) ?? []).filter { !$0.isOwn }
     }
 
-    /// How long a busy host may take to begin its part of the domain's state.
+    /// How long a busy host may take to start its replica of the domain's shared state.
     static let beginningMilliseconds = 30_000
 
-    /// Without this wait, the first work would all go to the hosts that are heard first. Some hosts may take no part, and are
-    /// never heard.
+    /// Waits up to 3 s for the other hosts' statuses, so that the first workloads don't all go to the hosts that report first.
+    /// The wait is limited because hosts that take no part never report.
     private func waitForOthers() throws(CommandError) {
         guard hasJustBegun else { return }
         let expected = otherHosts().count(where: \.isHere)
@@ -161,13 +162,13 @@ package struct DomainHosts {
         try runner.wait(deadline: deadline) { () throws(CommandError) in try all().count > expected }
     }
 
-    /// The domain's hosts, if this host's runner is running and takes part. Starts no runner.
+    /// Returns the domain's hosts if this host's runner is running and takes part in a domain. Doesn't start a runner.
     package static func running(_ paths: MeshPaths) -> DomainHosts? {
         guard let runner = try? RunnerClient(paths) else { return nil }
         return try? DomainHosts(runner)
     }
 
-    /// The domain's hosts, or this host alone where it is in none.
+    /// Starts the runner if needed, and returns the domain's hosts, or only this host if it isn't in a domain.
     package static func needed(_ directories: MeshDirectories) throws -> DomainHosts {
         let runner = try RunnerClient.started(directories)
         let hosts = try DomainHosts(runner, begins: true) ?? DomainHosts(own: runner)

@@ -5,7 +5,7 @@ import Orders
 import Placement
 import Workloads
 
-/// Questions about one host of the domain.
+/// Queries about a single host of the domain.
 package enum HostDuty {
     package static func hostStatus(of name: String, _ hosts: DomainHosts) throws -> HostStatus {
         let all = try hosts.all()
@@ -17,13 +17,13 @@ package enum HostDuty {
         return host.hostStatus
     }
 
-    /// Whether `mesh hosts drain --off` has given the host up.
+    /// Returns whether the host was declared permanently off with `mesh hosts drain --off`.
     package static func isGivenUp(_ name: String, _ hosts: DomainHosts) throws -> Bool {
         try hosts.placed().formerStatuses.contains { $0.host == name }
             && !hosts.all().contains { $0.hostStatus.host == name }
     }
 
-    /// Throws unless the host participates in the domain, or was given up.
+    /// Throws unless the host participates in the domain, or was declared off with `mesh hosts drain --off`.
     package static func requireKnown(_ name: String, _ hosts: DomainHosts) throws {
         if try !isGivenUp(name, hosts) { _ = try hostStatus(of: name, hosts) }
     }
@@ -32,9 +32,9 @@ package enum HostDuty {
         try hosts.all().contains { $0.hostStatus.host == name && $0.isAlive }
     }
 
-    /// The workloads that run on a host. For a host that doesn't answer, only those that run nowhere else.
+    /// Returns the workloads that still run on a host. For an unresponsive host, returns only those that run nowhere else.
     package static func left(on host: String, _ hosts: DomainHosts) throws -> [WorkloadName] {
-        // A run that is over stays on record where it was.
+        // Skip finished runs, because their assignments stay recorded on the host where they ran.
         let claims = Set(
             try hostStatus(of: host, hosts).assignments.filter { !$0.value.isOver }.keys.map(\.workload)
         ).sorted()

@@ -1,4 +1,4 @@
-// The key that signs what other hosts are to run, where an operator keeps one on this host.
+// The operator key, which signs the deployment orders for other hosts. Only some hosts have one.
 
 import Glibc
 import HostSupport
@@ -13,7 +13,8 @@ package struct OperatorKey {
     package let certificate: Certificate
     let bundle: TrustBundle
 
-    /// Nil where this host has none. A host that has the root's key makes one by itself, for all names.
+    /// Returns this host's operator key, or nil if it has none. A host that has the root key creates one automatically, valid for
+    /// all workloads.
     package static func own(_ paths: MeshPaths) throws -> OperatorKey? {
         guard let files = try TrustFiles(paths) else { return nil }
         let revoked = HeldPolicy.revokedKeyIDs(paths)
@@ -44,12 +45,12 @@ package struct OperatorKey {
         return OperatorKey(key: key, certificate: certificate, bundle: bundle)
     }
 
-    /// This host's key pair, created if it is missing or was revoked.
+    /// Returns this host's operator key pair, creating it if it is missing or was revoked.
     package static func pair(_ paths: MeshPaths) throws -> SigningKeyPair {
         try KeyFiles.signingPair(at: paths.placementKeyFile, paths)
     }
 
-    /// Why the certificate doesn't let this key place anything now; nil where it does.
+    /// Returns why the certificate doesn't currently authorize this key to deploy, or nil if it does.
     package static func objection(
         _ certificate: Certificate, _ key: SigningPublicKey, _ bundle: TrustBundle,
         _ revoked: Set<[UInt8]> = []
@@ -81,31 +82,32 @@ package struct OperatorKey {
             .signed(by: key, certificate: certificate)
     }
 
-    /// Signs an order of another key again, to replace it. Its time advances no more than necessary.
+    /// Re-signs an order that another key signed, in order to replace it. The timestamp advances no more than necessary.
     package func signedAgain(_ order: PlacementOrder) -> [UInt8] {
         order.signedAgain(by: key, certificate: certificate, in: bundle)
     }
 
-    /// An order with the next number after this one.
+    /// Returns a signed order whose timestamp directly follows `former`.
     package func order(_ subject: PlacementOrder.Subject, after former: WallTime) -> [UInt8] {
         signedAgain(PlacementOrder(domain: bundle.id, issuedAt: former, subject: subject))
     }
 }
 
 extension MeshPaths {
-    /// Where this host's operator's and policy keys may lie: those of its user, and those that the shared node has got.
+    /// The directories that may hold this host's operator and policy keys: the user's, and the system-wide node's.
     package var keyDirectories: [String] {
         policyKeyDirectory == policyDirectory ? [policyDirectory] : [policyKeyDirectory, policyDirectory]
     }
 }
 
 extension KeyFiles {
-    /// The key pair in this file of the policy key directory. It is created if it is missing or was revoked.
+    /// Returns the key pair in `file`, in the policy key directory. The key is created if it is missing or was revoked.
     package static func signingPair(at file: String, _ paths: MeshPaths) throws(CommandError)
         -> SigningKeyPair
     {
         try makeDirectory(paths.policyKeyDirectory)
-        // A command and the agent may both find the key missing. Without the lock one would certify a key that the other replaces.
+        // Lock the directory, because a command and the host agent may both find the key missing, and one would then certify a
+        // key that the other replaces.
         let lock: Int32 = open(paths.policyKeyDirectory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         defer { if lock >= 0 { close(lock) } }
         while flock(lock, LOCK_EX) != 0, errno == EINTR {}
@@ -117,9 +119,9 @@ extension KeyFiles {
         return SigningKeyPair(seed: try key(file))
     }
 
-    /// A certificate for a policy key, or an operator's key, signed by a root.
+    /// Issues a certificate for a policy key or an operator key, signed by a root.
     ///
-    /// - Parameter host: the key id of the issuer of the host on which the key lies, where that is known.
+    /// - Parameter host: the issuer key ID of the host that stores the key, if known.
     package static func certify(
         _ kind: CertificateContents.Kind, _ key: SigningPublicKey, of bundle: TrustBundle,
         by root: SigningKeyPair, for names: [IdentityPattern] = [], on host: [UInt8]?, days: UInt64
@@ -130,7 +132,8 @@ extension KeyFiles {
         ).signed(by: root)
     }
 
-    /// A request for such a certificate. It also says on which host the key lies, where this user may read the issuer's.
+    /// Returns a certificate request for a policy key or an operator key. The request also identifies the key's host if this user
+    /// can read the issuer key.
     package static func request(
         _ kind: CertificateContents.Kind, _ key: SigningKeyPair, _ bundle: TrustBundle, _ paths: MeshPaths
     ) -> [UInt8] {

@@ -7,7 +7,7 @@ import Placement
 import Workloads
 
 extension HostAnswer {
-    /// The text after the host's name: `runs shop/web`, `may not have it: it is drained`.
+    /// The answer as the text that follows the host's name, such as `runs shop/web` or `is not eligible: it is drained`.
     package var wording: String { verdictWording + (pressure.map { "; \($0.wording)" } ?? "") }
 
     private var refusalWording: String? {
@@ -69,7 +69,7 @@ extension BudgetWait {
 }
 
 extension Setback {
-    /// The text after the workload's name.
+    /// Returns the text that follows the workload's name in a message.
     ///
     /// - Parameter host: the reporting host; nil if there is only one.
     package func wording(on host: String?) -> String {
@@ -95,7 +95,7 @@ extension DomainHosts {
         package let says: String
     }
 
-    /// Each host's answer to a workload, for people who ask.
+    /// Returns, for each host, a user-facing explanation of whether it runs or could run a workload.
     package func opinions(of name: WorkloadName) throws(CommandError) -> [Opinion] {
         let view = try view()
         var wait = ""
@@ -107,7 +107,7 @@ extension DomainHosts {
         }
     }
 
-    /// The text after `waits`: `for shop/db to be healthy, which is starting`.
+    /// Returns the text that follows `waits`, such as `for shop/db to be healthy, which is starting`.
     package func wording(of waitReason: WaitReason) throws(CommandError) -> String {
         switch waitReason {
         case .need(let need, let state):
@@ -138,7 +138,7 @@ extension DomainHosts {
         }
     }
 
-    /// `ended with exit code 3: no config`, `is unhealthy: status 503`.
+    /// Describes a failed instance, such as `ended with exit code 3: no config` or `is unhealthy: status 503`.
     package func wording(ofFailed instance: PlacedInstance) throws(CommandError) -> String {
         let kept = try details(of: instance)
         if instance.claim.signs.contains(.unhealthy) {
@@ -147,7 +147,7 @@ extension DomainHosts {
         return kept.map { "ended with \($0.lastEnd)" } ?? "exited on \(instance.host)"
     }
 
-    /// Nil for an instance on another host.
+    /// Returns the runner's report of an instance, or nil if the instance is on another host.
     private func details(of instance: PlacedInstance) throws(CommandError) -> ManagedWorkload? {
         guard try placed().host == instance.host else { return nil }
         return try runner.list().first { $0.slot == instance.slot }

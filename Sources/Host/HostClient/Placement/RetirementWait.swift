@@ -1,4 +1,4 @@
-// The last part of a rollout: the wanted instances run, and the instances that they replace have yet to exit.
+// The last phase of a rollout: the new instances are running, and the instances that they replace have yet to exit.
 
 import HostSupport
 import Identity
@@ -8,10 +8,10 @@ import Primitives
 import SystemIO
 import Workloads
 
-/// Decides how long a command waits for a workload's replaced instances. Time is an argument.
+/// Decides how long a command waits for a workload's replaced instances to exit. The current time is passed in.
 struct RetirementWait {
     enum Step: Equatable {
-        /// No living host has a replaced instance. These hosts have stopped answering before they reported its exit.
+        /// No live host has a replaced instance. `silentHosts` stopped responding before they reported their instance's exit.
         case done(silentHosts: [String])
         case wait
         /// The wait continues, and has become long enough to be reported.
@@ -19,7 +19,7 @@ struct RetirementWait {
         case timedOut(hosts: [String])
     }
 
-    /// Covers the successor's trial, the hand-over and the statuses, which come on top of the stop timeout.
+    /// The time allowed in addition to the stop timeout, for the successor's trial, the handover and the status updates.
     static let marginMilliseconds: Int = 30_000
 
     private let begin: Int
@@ -34,9 +34,11 @@ struct RetirementWait {
             now + Int(clamping: stopTimeout.milliseconds) + RetirementWait.marginMilliseconds, limit ?? .max)
     }
 
+    /// Returns the next step of the wait.
+    ///
     /// - Parameters:
-    ///   - hosts: the living hosts that still have a replaced instance.
-    ///   - silentHosts: the hosts that don't answer.
+    ///   - hosts: the live hosts that still have a replaced instance.
+    ///   - silentHosts: the hosts that aren't responding.
     mutating func next(hosts: [String], silentHosts: [String], at now: Int) -> Step {
         guard !hosts.isEmpty else { return .done(silentHosts: silentHosts.filter(awaitedHosts.contains)) }
         awaitedHosts.formUnion(hosts)
@@ -48,8 +50,9 @@ struct RetirementWait {
 }
 
 extension DomainHosts {
-    /// - Parameter running: the instances that the order asks for.
-    /// - Returns: nil while a replaced instance may still serve callers.
+    /// Returns the outcome of a rollout whose new instances are running, or nil while a replaced instance may still serve callers.
+    ///
+    /// - Parameter running: the instances that the order requires.
     func outcome(
         of name: WorkloadName, running: [PlacedInstance], _ view: HostPlacer, _ wait: inout RetirementWait?,
         deadline: Int?
@@ -81,7 +84,8 @@ extension DomainHosts {
         }
     }
 
-    /// A replaced instance stops by the timeout of its own spec, unless the order gives another.
+    /// Returns the longest stop timeout of the current and the previous order. A replaced instance uses the timeout of its own
+    /// spec, unless the order overrides it.
     private func longestStopTimeout(of name: WorkloadName) throws(CommandError) -> MonotonicTime.Duration {
         let orders: [PlacementOrder?] = [
             try acceptedOrder(.order(name)), try acceptedOrder(.formerOrder(name)),

@@ -1,4 +1,4 @@
-// The alert settings and their status, as this host's runner keeps them, and a change of them by `mesh apply`.
+// Reads the alert settings and the alert status that this host's runner has stored, and checks them for problems.
 
 import AgentLogic
 import Glibc
@@ -25,7 +25,7 @@ package struct StoredAlerts {
         status = read(paths.alertStatusFile).flatMap(AlertStatus.init(canonical:)) ?? AlertStatus()
     }
 
-    /// Leaves troubles for the runner. A failed write is retried at the caller's next look.
+    /// Writes alert conditions to a file that the runner reads. Errors are ignored, because the caller writes again at its next check.
     package static func write(_ troubles: [Trouble], to file: String, _ paths: MeshPaths) {
         let bytes: [UInt8] = CBOR.array(troubles.map(\.item)).encoded()
         guard FileBytes.read(file, limit: bytes.count + 1) != bytes else { return }
@@ -33,12 +33,12 @@ package struct StoredAlerts {
         try? KeyFiles.replace(file, bytes)
     }
 
-    /// Whether this host is in a domain, and no manager of it.
+    /// Returns whether this host is in a domain but has no operator key for all workloads, as a manager has.
     package static func isWithoutRight(_ hosts: DomainHosts?) -> Bool {
         hosts.map { $0.key?.certificate.contents.names.contains(.everything) != true } ?? false
     }
 
-    /// Problems that keep alerts from being sent, now or after the loss of a host.
+    /// Returns the problems that prevent alerts from being sent, now or after the loss of a host.
     package func findings(_ hosts: DomainHosts?, isRunning: Bool) -> [Finding] {
         guard !settings.receivers.isEmpty else { return [] }
         guard isRunning else {
@@ -75,7 +75,7 @@ package struct StoredAlerts {
         return found
     }
 
-    /// The names of `for` that match no workload, and so let no alert through.
+    /// Returns a finding for each name in a receiver's `for:` filter that matches no workload, and so lets no alert through.
     package func emptyFilters(_ runner: RunnerClient) -> [Finding] {
         let scopes = [DomainHosts(own: runner), try? DomainHosts(runner)].compactMap { $0 }
         let names =
@@ -91,7 +91,7 @@ package struct StoredAlerts {
         }
     }
 
-    /// For `mesh check`.
+    /// Returns the alert findings for `mesh check`.
     package static func findings(_ paths: MeshPaths) -> [Finding] {
         guard let alerts = try? StoredAlerts(paths), !alerts.settings.receivers.isEmpty else { return [] }
         let runner = try? RunnerClient(paths)
@@ -114,7 +114,7 @@ extension Trouble {
 }
 
 extension AlertReceiver {
-    /// Nil where its address names none.
+    /// The receiver's host and port; nil if its address doesn't specify them.
     package var endpoint: (host: String, port: UInt16)? {
         let ports: [String: UInt16] = ["http": 80, "https": 443, "smtp": 25, "smtps": 465]
         var (host, port) = (server[...], ports[address.prefix { $0 != ":" }.lowercased()])

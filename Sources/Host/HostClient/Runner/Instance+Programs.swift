@@ -1,4 +1,4 @@
-// An instance as its launcher and its runner know it: its number, and its programs where it has several.
+// Reads what the launcher and the runner record about an instance: its number and, if it has several programs, their statuses.
 
 import HostSupport
 import Identity
@@ -27,7 +27,8 @@ extension Instance {
         return (process, fields[2]?.asUnsigned ?? 0)
     }
 
-    /// From 0 on; nil where no runner keeps it. The runner's directories tell it, since a runner renumbers running instances.
+    /// The instance's zero-based number; nil if no runner manages it. The number is read from the runner's directories, because a
+    /// runner may renumber running instances.
     var number: UInt32? {
         guard let paths, let name = try? WorkloadName(argument: workload),
             let launcher = Instance.launch(in: directory)?.process
@@ -40,6 +41,6 @@ extension Instance {
         return nil
     }
 
-    /// A name that means this instance alone.
+    /// A name that identifies only this instance, such as `shop/web.2`.
     package var title: String { number.map { "\(workload).\(UInt64($0) + 1)" } ?? label }
 }

@@ -1,5 +1,5 @@
-// The namespace `mesh` is for mesh's own workloads: every host may run them, and their orders aren't sealed. Releases up to 0.2.0
-// let users' projects in, which are shown so that they can be removed.
+// Guards the namespace `mesh`, which is reserved for mesh's own workloads: every host may run them, and their orders aren't
+// encrypted. Releases up to 0.2.0 allowed users' projects in it; these are listed so that they can be removed.
 
 import Applications
 import HostSupport
@@ -10,7 +10,7 @@ import Workloads
 package enum ReservedNamespace {
     private static let risk = "every host may run its workloads, and read their secrets and data"
 
-    /// A problem for each file that uses the reserved namespace.
+    /// Returns a problem for each file that uses the reserved namespace.
     package static func problems(of workloads: [AppliedWorkload]) -> [ConfigurationProblem] {
         var files: Set<String> = []
         return workloads.map(\.spec).filter {
@@ -27,9 +27,10 @@ package enum ReservedNamespace {
         }
     }
 
-    /// Users' workloads in the reserved namespace. mesh's own come from no file, or open the ports of another workload.
+    /// Returns the users' workloads in the reserved namespace. mesh's own workloads come from no file, or open the ports of
+    /// another workload.
     ///
-    /// - Parameter sources: the file of each workload.
+    /// - Parameter sources: the source file of each workload.
     package static func intruders(among sources: [WorkloadName: String]) -> Set<WorkloadName> {
         let found = sources.filter { IdentityPattern.meshOwn.matches($0.key) && $0.value.hasPrefix("/") }
         return found.isEmpty ? [] : Set(found.keys).subtracting(sources.keys.map(\.portRelay))
@@ -39,7 +40,7 @@ package enum ReservedNamespace {
         intruders(among: Dictionary(works.map { ($0.workload, $0.source) }) { $1 })
     }
 
-    /// For `mesh check`.
+    /// Returns the `mesh check` finding about users' workloads in the reserved namespace.
     package static func findings(_ paths: MeshPaths) -> [Finding] {
         let specs = StoredOrders.specs(in: paths).filter { $0.value.typed?.isPortRelay != true }
         let names = intruders(among: specs.mapValues(\.source)).sorted().map(\.description)

@@ -5,14 +5,14 @@ import Primitives
 import SystemIO
 import Workloads
 
-/// A connection with one unanswered `RunnerRequest.watch`.
+/// A connection to the runner that always has one pending `RunnerRequest.watch`, to wait for changes of the runner's state.
 package final class RevisionWatch {
-    /// Nil if the runner can't be watched: it is of an earlier release, has too many watchers, or has ended.
+    /// The connection; nil if the runner is of an earlier release, has too many watchers, or has exited.
     private var connection: FrameConnection?
 
     package var isOpen: Bool { connection != nil }
 
-    /// Has input when `waitForChange` would return; -1 if the watch isn't open.
+    /// A descriptor that becomes readable when `waitForChange` would return; -1 if the watch isn't open.
     package var descriptor: Int32 { connection?.descriptor ?? -1 }
 
     package init(_ paths: MeshPaths) {
@@ -21,7 +21,8 @@ package final class RevisionWatch {
         connection?.send(RunnerRequest.watch(after: 0).encoded())
     }
 
-    /// Returns false if nothing has changed in that time. Returns true at once if the runner can't be watched, so that the caller polls.
+    /// Waits for a change of the runner's state, and returns false on timeout. Returns true immediately if the runner can't be
+    /// watched, so that the caller polls.
     @discardableResult
     package func waitForChange(milliseconds: Int) -> Bool {
         if connection?.awaitInput(milliseconds: max(0, milliseconds)) == false { return false }

@@ -1,10 +1,10 @@
-// Waiting for a condition on the runner's orders, hosts and instances.
+// Waits for a condition on the runner's orders, hosts and instances.
 //
 // Theory of operation
 //
-//   The client learns the runner's revision, checks the condition, and asks for a later revision. A change during the check has
-//   raised the revision already, so none is missed. The watch has a connection of its own, because its answer may come at
-//   any time, and because a runner of 0.2.0 closes a connection at a request that it doesn't know.
+//   The client learns the runner's revision, checks the condition, and waits for a later revision. A change during the check has
+//   already incremented the revision, so none is missed. The watch has its own connection, because its response may arrive at
+//   any time, and because a 0.2.0 runner closes the connection on an unknown request.
 
 import Glibc
 import HostSupport
@@ -19,11 +19,11 @@ extension RunnerClient {
     /// Milliseconds between checks of a condition that also depends on a sidecar's answer.
     package static let sidecarRecheck: Int = 20
 
-    /// Checks a condition now, after each change at the runner, and at the deadline.
+    /// Waits until a condition is met. It is checked now, after each change at the runner, and at the deadline.
     ///
     /// - Parameters:
-    ///   - deadline: by `MonotonicTime.awakeMilliseconds`.
-    ///   - recheck: the longest time between two checks, in milliseconds. The default serves to notice a runner that hangs.
+    ///   - deadline: in `MonotonicTime.awakeMilliseconds`.
+    ///   - recheck: the longest time between two checks, in milliseconds. The default serves to detect a runner that hangs.
     /// - Returns: false if the deadline came first.
     @discardableResult
     package func wait<Failure: Error>(
@@ -35,7 +35,7 @@ extension RunnerClient {
             if try isMet() { return true }
             if let deadline, begin >= deadline { return false }
             let now: Int = MonotonicTime.awakeMilliseconds()
-            // A large domain changes all the time, and its runner needs time for other work than these checks.
+            // Pause between checks, because a large domain changes constantly and its runner needs time for other work.
             usleep(UInt32(min(200, max(10, now - begin))) * 1_000)
             watch = watch ?? RevisionWatch(paths)
             watch?.waitForChange(
@@ -43,7 +43,7 @@ extension RunnerClient {
         }
     }
 
-    /// Waits for the first result of a check that keeps its own time.
+    /// Waits until `check` returns a value. There is no deadline, so `check` must enforce its own.
     package func wait<Value, Failure: Error>(recheck: Int, for check: () throws(Failure) -> Value?)
         throws(Failure) -> Value
     {

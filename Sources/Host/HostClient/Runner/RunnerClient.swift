@@ -1,4 +1,4 @@
-// Asking mesh-runner, and starting it where none runs.
+// A client of mesh-runner, which can also start the runner if none is running.
 
 import Glibc
 import HostSupport
@@ -9,11 +9,11 @@ import SystemIO
 import Workloads
 
 package final class RunnerClient {
-    /// The paths as of when the runner serves: its first start may have moved the runtime directory (`MeshPaths`).
+    /// The paths as resolved once the runner is serving, because its first start may have moved the runtime directory (`MeshPaths`).
     package let paths: MeshPaths
-    /// Nil after `hangUp`.
+    /// The connection to the runner; nil after `hangUp`.
     private var line: Line?
-    /// Cached answers, by request; nil while each request goes to the runner.
+    /// Cached responses, keyed by request; nil while caching is off.
     private var answers: [[UInt8]: RunnerAnswer]?
 
     private final class Line {
@@ -28,22 +28,23 @@ package final class RunnerClient {
         }
     }
 
-    /// Nil where no runner runs.
+    /// Connects to the runner. Fails if no runner is running.
     package init?(_ paths: MeshPaths) throws(CommandError) {
         guard let line = try Line(paths) else { return nil }
         self.line = line
         self.paths = paths
     }
 
-    /// The runner takes few clients at once, so a command that lasts gives its place up. The next request connects again.
+    /// Closes the connection, so that a long-running command doesn't occupy one of the runner's few client slots. The next
+    /// request reconnects.
     package func hangUp() { line = nil }
 
-    /// Neither this process nor its children start a runner from now on: an open page must not start one that was stopped.
+    /// Prevents this process and its children from starting a runner, so that an open web page doesn't restart one that was stopped.
     package static func forbidStart() { setenv(noStartName, "1", 1) }
 
     private static let noStartName = "MESH_STARTS_NO_RUNNER"
 
-    /// The runner, started if need be.
+    /// Connects to the runner, starting it if necessary.
     package static func started(_ directories: MeshDirectories) throws(CommandError) -> RunnerClient {
         if let client = try current(directories.paths) { return client }
         guard getenv(noStartName) == nil else {
@@ -51,12 +52,12 @@ package final class RunnerClient {
         }
         let hadNode = try NodeQuery(directories.paths) != nil
         let client = try begun(directories)
-        // A first runner ends the login session's node, for which other hosts may be waiting.
+        // Restart the node, because a first runner stops the login session's node and other hosts may be waiting for it.
         if hadNode, try NodeQuery(directories.paths) == nil { _ = try RunningNode(directories) }
         return client
     }
 
-    /// Replaces a runner of 0.3.0 or earlier, which takes no batches of orders.
+    /// Replaces a runner of 0.3.0 or earlier, which doesn't support batches of orders.
     package static func replaceIfEarlier(_ directories: MeshDirectories) throws(CommandError) {
         guard try RunnerClient(directories.paths) != nil,
             try current(directories.paths, knowing: .own(.commit)) == nil
@@ -64,15 +65,15 @@ package final class RunnerClient {
         _ = try started(directories)
     }
 
-    /// Nil where no runner runs. A runner that doesn't know the request is ended first; its programs go on, and the next one finds
-    /// them.
+    /// Connects to a runner that supports `request`, or returns nil if there is none. A runner that doesn't support it is
+    /// terminated; its programs keep running, and the next runner adopts them.
     private static func current(_ paths: MeshPaths, knowing request: RunnerRequest = .own(.orderAfter("~")))
         throws(CommandError) -> RunnerClient?
     {
         guard let client = try RunnerClient(paths), let line = client.line else { return nil }
         let process = line.connection.peer
         line.connection.send(request.encoded())
-        // An earlier release's runner hangs up at a request that it doesn't know.
+        // A runner of an earlier release closes the connection on an unknown request.
         guard line.connection.receive(within: 30) == .end else { return client }
         guard let process, let again = try RunnerClient(paths), (try? again.list()) != nil else { return nil }
         kill(process, SIGTERM)
@@ -84,7 +85,7 @@ package final class RunnerClient {
 
     private static func begun(_ directories: MeshDirectories) throws(CommandError) -> RunnerClient {
         if StartAtBoot().startUnit() {
-            // The service manager doesn't wait until it listens.
+            // Poll, because systemd doesn't wait until the runner is listening.
             for _ in 0..<500 {
                 if let client = try RunnerClient(directories.paths) { return client }
                 usleep(10_000)
@@ -108,7 +109,7 @@ package final class RunnerClient {
         return directoryPaths.allSatisfy { FileBytes.names(in: $0).isEmpty } ? nil : try started(directories)
     }
 
-    /// False for a runner of 0.3.0 or earlier, which hangs up at an empty batch.
+    /// Returns whether the runner supports batches of orders. A runner of 0.3.0 or earlier closes the connection on an empty batch.
     func takesBatches() throws(CommandError) -> Bool {
         if line == nil { line = try Line(paths) }
         line?.connection.send(RunnerRequest.own(.commit).encoded())
@@ -118,7 +119,7 @@ package final class RunnerClient {
         return answer != .end
     }
 
-    /// From now on no request is sent twice: for a command that only looks, and waits for no change.
+    /// Caches all responses from now on. Intended for read-only commands that don't wait for a change.
     package func keepAnswers() { answers = [:] }
 
     package func ask(_ request: RunnerRequest) throws(CommandError) -> RunnerAnswer {
@@ -140,7 +141,7 @@ package final class RunnerClient {
         throw CommandError(why, fix: fix.isEmpty ? "see \(paths.runnerLog)" : fix)
     }
 
-    /// Whether this host decides together with others.
+    /// Returns whether this host takes part in a multi-host domain.
     package func takesPart() throws(CommandError) -> Bool {
         guard case .order(let order) = try ask(.own(.order(.domainStore))) else { return false }
         return order != nil
@@ -151,9 +152,9 @@ package final class RunnerClient {
         return kept
     }
 
-    /// mesh-runner goes into the background by itself, and ends here once it serves.
+    /// Runs `mesh-runner --detach`, which returns once the background runner accepts requests.
     private static func start(_ directories: MeshDirectories) throws(CommandError) {
-        // Directories that were named by options are the runner's, too.
+        // Pass on the directories that were given as command-line options.
         if let directory = directories.runtimeDirectory { setenv("MESH_RUNTIME_DIR", directory, 1) }
         if let directory = directories.stateDirectory { setenv("MESH_STATE_DIR", directory, 1) }
         guard let program = ProgramSearch.own("mesh-runner") else {

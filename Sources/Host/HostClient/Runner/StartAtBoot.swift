@@ -31,9 +31,9 @@ package struct StartAtBoot {
             "to start workloads after a reboot: loginctl enable-linger && systemctl --user enable mesh-runner"
     }
 
-    /// Has the runner started after each reboot, as far as this user may.
+    /// Enables the runner's start at boot, as far as this user is permitted.
     ///
-    /// - Returns: what is left to be typed; nil where nothing is.
+    /// - Returns: instructions for the remaining manual step, or nil if there is none.
     package func enable() -> String? {
         guard !hasOwnDirectories, unit.isInstalled, access("/run/systemd/system", F_OK) == 0, !isEnabled
         else {
@@ -43,7 +43,7 @@ package struct StartAtBoot {
             && (unit.isRoot || unit.lingers) ? nil : advice
     }
 
-    /// Starts the unit, where it is the one that will start after the next reboot, too.
+    /// Starts the unit, but only if it will also start the runner after the next reboot. Returns whether it was started.
     func startUnit() -> Bool {
         !hasOwnDirectories && unit.isInstalled && isEnabled && (unit.isRoot || unit.lingers)
             && unit.control(["start", unit.name])
@@ -51,7 +51,8 @@ package struct StartAtBoot {
 
     private var hasOwnDirectories: Bool { MeshPaths.areChanged(by: MeshPaths.ownVariables) }
 
-    /// By the links that `systemctl enable` makes. `add-wants` follows the alias default.target, for example to graphical.target.
+    /// Whether the unit is enabled, judging by its links in any `.target.wants` directory. `add-wants` follows the alias
+    /// default.target, for example to graphical.target.
     private var isEnabled: Bool {
         let directories =
             unit.isRoot

@@ -1,4 +1,4 @@
-// The orders that this host's runner has accepted, read from its disk: no runner has to run for that.
+// Reads the deployment orders that this host's runner has accepted directly from disk, so that no runner needs to be running.
 
 import ConfigFiles
 import HostSupport
@@ -14,7 +14,7 @@ package enum StoredOrders {
             .flatMap { PlacementOrder(accepted: $0) }
     }
 
-    /// The spec that was applied last under this name; this host's own comes first.
+    /// Returns the spec that was last applied under this name. A local order takes precedence over the domain's.
     package static func spec(of name: WorkloadName, in paths: MeshPaths) -> WorkloadSpec? {
         OrderScope.allCases.lazy.compactMap { order(PlacementOrder.key(of: name), $0, in: paths)?.spec }.first
             ?? WorkloadSpec.kept(name, in: paths)
@@ -29,10 +29,10 @@ package enum StoredOrders {
         return PlacementOrder.certificate(of: bytes)?.signingKey == key.certificate.signingKey
     }
 
-    /// The images of all standing orders, of their predecessors, and of this host's instances.
+    /// Returns the images of all current orders, of the previous orders, and of this host's instances.
     package static func images(in paths: MeshPaths) -> [ImageDigests] { versions(in: paths).map(\.images) }
 
-    /// The specs of all standing orders, of their predecessors, and of this host's instances.
+    /// Returns the specs of all current orders, of the previous orders, and of this host's instances.
     package static func versions(in paths: MeshPaths) -> [WorkloadSpec] {
         specs(in: paths).keys.flatMap { name -> [WorkloadSpec] in
             let key = PlacementOrder.key(of: name)
@@ -43,7 +43,7 @@ package enum StoredOrders {
         }
     }
 
-    /// The specs of all workloads, also of those that an earlier release keeps without an order.
+    /// Returns the specs of all workloads, including those that an earlier release manages without an order.
     package static func specs(in paths: MeshPaths) -> [WorkloadName: WorkloadSpec] {
         var specs: [WorkloadName: WorkloadSpec] = [:]
         for namespace in FileBytes.names(in: paths.managedDirectory) {
@@ -63,7 +63,7 @@ package enum StoredOrders {
 }
 
 extension WorkloadSpec {
-    /// The spec that the first instance on this host follows; nil where there is none.
+    /// Returns the stored spec of the workload's first instance on this host, or nil if there is none.
     package static func kept(_ workload: WorkloadName, in paths: MeshPaths) -> WorkloadSpec? {
         kept(in: paths.managedDirectory(workload))
     }
@@ -75,7 +75,7 @@ extension WorkloadSpec {
         return try? WorkloadSpec(canonical: spec)
     }
 
-    /// The spec's typed config. An earlier release kept the text alone.
+    /// Returns the spec's typed config, compiling it if the spec is from an earlier release that stored only the text.
     package func readConfiguration(trustDomain: String? = nil) -> WorkloadConfiguration? {
         typed
             ?? (try? ConfigurationCompiler.compile(configuration, file: source, trustDomain: trustDomain))?

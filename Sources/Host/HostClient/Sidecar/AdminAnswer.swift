@@ -1,4 +1,4 @@
-// HTTP/1.1 as an admin socket speaks it (RFC 9112): one request, one answer, then the connection ends.
+// The HTTP/1.1 subset (RFC 9112) of a sidecar's admin socket: one request and one response, after which the connection closes.
 
 import HostSupport
 import Primitives
@@ -34,12 +34,14 @@ package struct AdminAnswer: Hashable, Sendable {
         case malformed
     }
 
-    /// An answer is at most this long: the flows of 10,000 connections and much room.
+    /// The maximum size of a response: enough for the flows of 10,000 connections, with a wide margin.
     static let bytesMaximum = 32 << 20
 
+    /// Parses a possibly incomplete response.
+    ///
     /// - Parameters:
-    ///   - bytes: what has come so far.
-    ///   - isEnd: whether the other side has closed.
+    ///   - bytes: the bytes received so far.
+    ///   - isEnd: whether the other side has closed the connection.
     static func read(_ bytes: [UInt8], isEnd: Bool) -> Reading {
         guard let (lines, rest) = HTTPMessageHead.split(bytes) else {
             return isEnd || bytes.count > 65_536 ? .malformed : .incomplete
@@ -69,7 +71,8 @@ package struct AdminAnswer: Hashable, Sendable {
         return isEnd ? .complete(AdminAnswer(status: status, body: Array(rest))) : .incomplete
     }
 
-    /// The chunks' content so far, and whether the last one has come; nil where they aren't chunks.
+    /// Decodes a chunked body as far as it was received, and reports whether the last chunk has arrived. Returns nil if the
+    /// encoding is invalid.
     private static func chunks(_ bytes: ArraySlice<UInt8>) -> (body: [UInt8], isComplete: Bool)? {
         var rest = bytes
         var body: [UInt8] = []

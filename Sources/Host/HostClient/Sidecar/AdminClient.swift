@@ -5,7 +5,7 @@ import HostSupport
 import SystemIO
 
 package enum AdminFailure: Error, Hashable {
-    /// Nobody listens: the instance has ended, or doesn't yet.
+    /// No process is listening: the instance has exited, or isn't listening yet.
     case gone
     case unreachable(Int32)
     case silent
@@ -22,14 +22,14 @@ package enum AdminFailure: Error, Hashable {
 }
 
 package enum AdminClient {
-    /// How long a sidecar may take, in milliseconds.
+    /// How long to wait for a sidecar's response, in milliseconds.
     @TaskLocal package static var timeout = 2_000
 
     package static func ask(_ socket: String, _ request: AdminQuery) -> Result<AdminAnswer, AdminFailure> {
         ask([(socket, request)])[0]
     }
 
-    /// The answers, in the order of the questions.
+    /// Sends the requests concurrently, and returns the responses in the same order.
     package static func ask(
         _ questions: [(socket: String, request: AdminQuery)], timeout: Int = AdminClient.timeout
     ) -> [Result<AdminAnswer, AdminFailure>] {

@@ -1,20 +1,20 @@
-// TO:PORT, as `mesh explain` takes it.
+// Parses the TO:PORT argument of `mesh explain`.
 
 import HostSupport
 import Identity
 import Workloads
 
-/// Where a flow would go, or a message.
+/// The destination of a connection or of a published message.
 package enum Destination: Equatable {
     case workload(WorkloadName, ServicePort)
     case outside(host: String, ServicePort)
     /// A message to all subscribers of a channel, or to a single workload.
     case channel(String, WorkloadName?)
 
-    /// `web:8080`, `shop/web:53/udp`, `web.mesh:80`, a name or address outside such as `example.com:443`, or a channel:
-    /// `channel:orders.new`, `channel:orders.new@billing`.
+    /// Parses a workload (`web:8080`, `shop/web:53/udp`, `web.mesh:80`), an outside name or address (`example.com:443`), or a
+    /// channel (`channel:orders.new`, `channel:orders.new@billing`).
     ///
-    /// - Parameter namespace: the caller's, for a name that gives none.
+    /// - Parameter namespace: the caller's namespace, used if the name has none.
     package init(parsing text: String, namespace: String) throws(CommandError) {
         if let channel = try Destination.channel(text, namespace: namespace) {
             self = channel
@@ -48,7 +48,7 @@ package enum Destination: Equatable {
             }
         }
     }
-    /// Nil where the text isn't a channel: a workload may be called `channel`, too, and then has a port.
+    /// Parses a channel destination. Returns nil for other text, including `channel:PORT`, which means a workload called `channel`.
     private static func channel(_ text: String, namespace: String) throws(CommandError) -> Destination? {
         let prefix = "channel:"
         guard text.hasPrefix(prefix) else { return nil }

@@ -1,4 +1,4 @@
-// The instances that run, and which of them a name means.
+// Finds the running instances, and resolves names to them.
 
 import Glibc
 import HostSupport
@@ -7,7 +7,7 @@ import Primitives
 import SystemIO
 import Workloads
 
-/// A running instance, as its directory and its sidecar tell of it.
+/// A running instance, as described by its directory and its sidecar.
 package struct Instance {
     package let directory: String
     /// The answer to `GET /status`, or why there is none.
@@ -31,15 +31,15 @@ package struct Instance {
 
     package var report: JSON { (try? status.get()) ?? .null }
 
-    /// `namespace/name`; from the configuration in the directory where the sidecar is silent.
+    /// The workload's `namespace/name`, read from the config in the directory if the sidecar doesn't respond.
     package var workload: String {
         report["workload"].text ?? configuration?.workload.description ?? "unknown"
     }
 
-    /// The whole id, where the sidecar tells it.
+    /// The full instance ID, or `shortID` if the sidecar doesn't report it.
     package var id: String { report["instance"].text ?? shortID }
 
-    /// Eight digits, as people read them.
+    /// The first eight digits of the ID, for display.
     package var label: String { String(id.prefix(8)) }
 
     package var configuration: WorkloadConfiguration? {
@@ -60,8 +60,8 @@ package struct Instance {
 }
 
 extension Instance {
-    /// Every instance that runs, by workload and then by id. Directories of ended ones are passed over. Root
-    /// sees those too that its launcher has started for other users.
+    /// Returns all running instances, sorted by workload and then by ID. For root, this includes the instances that its launcher
+    /// started for other users.
     package static func all(in paths: MeshPaths) throws(CommandError) -> [Instance] {
         let directory = paths.instancesDirectory
         if access(directory, R_OK | X_OK) != 0, errno != ENOENT {
@@ -87,14 +87,14 @@ extension Instance {
         return instances.sorted { ($0.workload, $0.shortID) < ($1.workload, $1.shortID) }
     }
 
-    /// The directories of all instances, including ended ones.
+    /// Returns the directories of all instances, including those that have exited.
     package static func directories(in paths: MeshPaths) -> [String] {
         let own = FileBytes.names(in: paths.instancesDirectory).map { paths.instancesDirectory + "/" + $0 }
         return geteuid() == 0 ? own + ofOtherUsers(paths) : own
     }
 
-    /// Directories of instances that were started with `user: NAME`. Those users control their content, so no link in them is
-    /// followed.
+    /// Returns the directories of instances that were started with `user: NAME`. No symlink in them is followed, because those
+    /// users control their content.
     private static func ofOtherUsers(_ paths: MeshPaths) -> [String] {
         let top = paths.runtime + "/user"
         return FileBytes.names(in: top).flatMap { user -> [String] in
@@ -113,7 +113,8 @@ extension Instance {
         return lstat(path, &status) == 0 && status.st_mode & S_IFMT == kind && status.st_uid == owner
     }
 
-    /// The instances of one workload: `name`, `namespace/name`; or one of them: `name.2`, or the beginning of its id.
+    /// Returns the instances that `name` matches: all of a workload (`name`, `namespace/name`), or a single one (`name.2`, or a
+    /// prefix of its ID).
     package static func named(_ name: String, in paths: MeshPaths) throws(CommandError) -> [Instance] {
         let all = try all(in: paths)
         let found = all.filter { $0.isCalled(name) }
@@ -150,19 +151,20 @@ extension Instance {
         let name = MeshNames.dashed(text)
         return workload == name || workload.hasSuffix("/" + name)
             || (name.count >= 4 && id.hasPrefix(name.lowercased()))
-            // For a silent sidecar, only the beginning of the id is known.
+            // If the sidecar doesn't respond, only the first 16 digits of the ID are known.
             || (name.count > id.count && id.count == 16 && name.lowercased().hasPrefix(id))
     }
 }
 
 extension Instance {
-    /// The workload that this instance sees at a virtual address, or at the local half of one. Its sidecar keeps the table.
+    /// Returns the workload that this instance sees at a virtual address, or at the local half of one. The table comes from the
+    /// instance's sidecar.
     package func workload(at address: String) -> WorkloadName? {
         guard let address = Instance.number(address), let table = addressTable else { return nil }
         return table.v4(of: address).flatMap(table.workload(at:))
     }
 
-    /// The address's twin in this instance's range; nil for an address outside the mesh.
+    /// Returns the IPv4 equivalent of `address` in this instance's virtual address range, or nil for an address outside the mesh.
     package func meshAddress(_ address: IPAddress) -> UInt32? {
         guard let table = addressTable, let number = table.v4(of: address) else { return nil }
         return MeshRange(containing: number) == table.range ? number : nil
@@ -180,6 +182,6 @@ extension Instance {
         return inet_pton(AF_INET6, text, &bytes) == 1 ? IPAddress(bytes) : nil
     }
 
-    /// Room for every address of the network, with the longest names.
+    /// The maximum size of the address table, which fits every address of the network with the longest names.
     private static let addressesBytesMaximum = 16 << 20
 }

@@ -1,6 +1,6 @@
-// Files that hold keys: private to their owner, and written atomically.
+// Reads and writes key files, which are private to their owner and written atomically.
 //
-// Files that root writes into the domain of the node shared by all users belong to that node.
+// Files that root writes into the domain directory of the system-wide node are owned by that node's user.
 
 import Glibc
 import HostSupport
@@ -10,7 +10,7 @@ import SystemIO
 import Workloads
 
 package enum KeyFiles {
-    /// A directory of one's own, 0700; made where it is missing, with those above it.
+    /// Creates a directory and its missing parents with mode 0700, and verifies that the directory is private.
     package static func makeDirectory(_ path: String) throws(CommandError) {
         for index in path.indices.dropFirst() where path[index] == "/" {
             mkdir(String(path[..<index]), 0o700)
@@ -32,26 +32,26 @@ package enum KeyFiles {
                 : "it must be owned by you and not writable by others")
     }
 
-    /// Writes a new file, 0600; one that is there is never replaced.
+    /// Creates a new file with mode 0600. An existing file is never replaced.
     package static func create(_ path: String, _ bytes: [UInt8]) throws(CommandError) {
         do { try FileBytes.create(path, with: bytes) { handOver($0, at: path) } } catch {
             throw failure(error)
         }
     }
 
-    /// Makes or replaces a file in one step, and waits for the disk.
+    /// Atomically creates or replaces a file, and syncs it to disk.
     package static func replace(_ path: String, _ bytes: [UInt8], draft: String? = nil) throws(CommandError) {
         do { try FileBytes.replace(path, with: bytes, draft: draft) { handOver($0, at: path) } } catch {
             throw failure(error)
         }
     }
 
-    /// Gives a new file to its owner as far as that is possible, and so never fails.
+    /// Sets a new file's owner on a best-effort basis. Always returns true.
     private static func handOver(_ file: Int32, at path: String) -> Bool {
         let owner: uid_t = KeyFiles.owner(of: path)
         guard owner != geteuid() else { return true }
         fchown(file, owner, gid_t.max)
-        // The bundle of all users stays readable by them.
+        // Preserve the previous file's read permissions, so that the system-wide trust bundle stays readable by all users.
         if let former = FileStatus(path) { fchmod(file, mode_t(former.permissions & 0o644)) }
         return true
     }
@@ -78,7 +78,7 @@ package enum KeyFiles {
         return FileStatus(MeshPaths.systemDomain)?.owner ?? 0
     }
 
-    /// 32 bytes that nobody else may read.
+    /// Reads a 32-byte key, and throws if other users can access its file.
     package static func key(_ path: String) throws(CommandError) -> SecretBytes {
         var bytes = try FileContent.read(path, atMost: 33)
         defer { SecretMemory.wipe(&bytes) }
@@ -105,11 +105,11 @@ package enum KeyFiles {
         try random().withUnsafeBytes { $0.loadUnaligned(as: UInt64.self) >> 1 } + 1
     }
 
-    /// In whole seconds.
+    /// Returns the current time in whole seconds.
     package static func now() -> WallTime { WallTime(seconds: WallTime.current().seconds) }
 }
 
-/// The offline directory of a domain's root.
+/// The offline directory that holds a domain's root key.
 package struct RootDirectory {
     package let path: String
 
@@ -118,7 +118,7 @@ package struct RootDirectory {
     }
 
     package var rootKeyFile: String { path + "/root.key" }
-    /// The trust directory of a manager that joined has its root under another name.
+    /// The path of the root key. In the trust directory of a manager that joined later, the file is `manager.key`.
     package var signingKeyFile: String {
         let later = path + "/manager.key"
         return FileStatus(rootKeyFile) == nil && FileStatus(later) != nil ? later : rootKeyFile

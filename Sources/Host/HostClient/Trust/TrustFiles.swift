@@ -8,12 +8,12 @@ import Workloads
 
 package struct TrustFiles {
     package let bundle: TrustBundle
-    /// This host's issuer; nil where it has none yet, or where this user may not read it.
+    /// This host's issuer certificate; nil if it has none yet, or if this user may not read it.
     package let issuer: Certificate?
-    /// Whether the root's key lies on this disk, as it does in a local domain.
+    /// Whether the root key is stored on this host, as it is in a local domain.
     package let hasRootKey: Bool
 
-    /// Nil where there is no trust domain yet.
+    /// Reads the trust files. Fails if there is no trust domain yet.
     package init?(_ paths: MeshPaths) throws(CommandError) {
         let path = paths.trustBundleFile
         guard FileStatus(paths.trustDirectory) != nil else { return nil }
@@ -30,7 +30,7 @@ package struct TrustFiles {
         hasRootKey = FileStatus(paths.rootKeyFile) != nil
     }
 
-    /// The name of this host's trust domain, where it is known.
+    /// Returns the name of this host's trust domain, if it is known.
     package static func ownDomain(_ paths: MeshPaths) -> String? {
         ((try? TrustFiles(paths)) ?? nil)?.bundle.trustDomain
     }

@@ -1,4 +1,4 @@
-// The groups of services and their volumes, as this host's runner knows them.
+// Queries the volume groups (services and the volumes that they share) that this host's runner knows.
 
 import AgentLogic
 import HostSupport
@@ -14,20 +14,20 @@ extension VolumeGroup {
     package static let placementAdvice: String =
         "no other host may run it: apply it without --on, or allow more hosts in its hosts: or its constraints"
 
-    /// The groups of this host's own orders, which have no home, and those of the domain.
+    /// Returns the volume groups of this host's local orders, which have no home host, and those of the domain.
     package static func known(_ paths: MeshPaths) throws -> [VolumeGroup] {
         try local(paths) + (DomainHosts.ofVolumes(paths)?.groups() ?? [])
     }
 
-    /// The groups of this host's own orders.
+    /// Returns the volume groups of this host's local orders.
     package static func local(_ paths: MeshPaths) throws -> [VolumeGroup] {
         try RunnerClient(paths).map { try DomainHosts(own: $0).groups() } ?? []
     }
 
-    /// Gives all members another home, in an epoch above all that any host has seen.
+    /// Makes `host` the home host of all members, with an epoch above any that a host has seen.
     ///
-    /// A member keeps the changes that other commands have made since this group was read, unless they concern its home or
-    /// its volumes. A pause ends if the member was running when the group was read.
+    /// Changes that other commands have made to a member since this group was read are preserved, unless they concern its home
+    /// host or its volumes. A paused member resumes if it was running when the group was read.
     package func rehome(on host: String, _ hosts: DomainHosts) throws {
         let view: VolumeView = try hosts.volumeView()
         let epoch: UInt64 = view.highestEpoch(of: self) + 1
@@ -45,10 +45,10 @@ extension VolumeGroup {
 }
 
 extension DomainHosts {
-    /// A host reports its volumes within a second or two.
+    /// How long to wait for hosts to report their volumes, which usually takes a second or two.
     private static let reportMilliseconds: Int = 5_000
 
-    /// Waits briefly until the status of each living host shows a change of its volumes that is already on its disk.
+    /// Waits briefly until the status of each live host reflects a change that was already made to its volumes.
     package func waitForStatuses(where isCurrent: (HostStatus) -> Bool) throws(CommandError) {
         let deadline: Int = MonotonicTime.awakeMilliseconds() + DomainHosts.reportMilliseconds
         try runner.wait(deadline: deadline) { () throws(CommandError) in
@@ -73,7 +73,9 @@ extension DomainHosts {
         return VolumeView(list, hosts: hosts, seen: seen, now: WallTime.currentSeconds())
     }
 
-    /// - Parameter isWanted: which of the workloads with a home count.
+    /// Returns the volume groups of this scope.
+    ///
+    /// - Parameter isWanted: selects the workloads to include. In a domain, only workloads with a home host are considered.
     package func groups(where isWanted: (PlacedList.Work) -> Bool = { !$0.volumes.isEmpty })
         throws(CommandError)
         -> [VolumeGroup]
@@ -86,7 +88,7 @@ extension DomainHosts {
             members.append(VolumeGroup.Member(spec: spec, isStopped: isStopped, turn: turn))
         }
         if scope == .host {
-            // No other host has to agree on these groups.
+            // Compute the group keys here, because no other host has to agree on local groups.
             let keys: [WorkloadName: String] = ProjectGroups(among: []).keys(of: members.map(\.spec))
             for (index, member) in members.enumerated() {
                 members[index].spec.placement.data.group = keys[member.spec.workload] ?? ""
@@ -98,7 +100,9 @@ extension DomainHosts {
         return groups.flatMap(view.units)
     }
 
-    /// - Parameter text: `shop/data`, or `data` where one namespace has it.
+    /// Returns the group that uses a volume.
+    ///
+    /// - Parameter text: `shop/data`, or `data` if only one namespace has such a volume.
     package func group(withVolume text: String) throws(CommandError) -> VolumeGroup {
         let all = try groups()
         let found = all.filter { $0.volumes.contains { $0 == text || $0.hasSuffix("/" + text) } }
@@ -123,14 +127,16 @@ extension DomainHosts {
         group.members.allSatisfy { mayOperate($0.spec.workload) }
     }
 
-    /// - Parameter text: as for `group(withVolume:)`.
+    /// Returns the conflict if orders name different home hosts for a volume.
+    ///
+    /// - Parameter text: the volume's name, as for `group(withVolume:)`.
     package func split(of text: String) throws(CommandError) -> VolumeSplit? {
         let works: [PlacedList.Work] = try placed().works
         let meant = Set(works.flatMap(\.volumes).filter { $0 == text || $0.hasSuffix("/" + text) })
         return VolumeSplit.all(in: works).first { meant == [$0.volume] }
     }
 
-    /// Nil where this host takes no part in a domain.
+    /// Returns the domain's hosts for volume queries, or nil if this host isn't in a domain or hasn't received its state yet.
     package static func ofVolumes(_ paths: MeshPaths) -> DomainHosts? {
         guard let hosts = DomainHosts.running(paths), (try? hosts.placed())?.isHeard == true else {
             return nil

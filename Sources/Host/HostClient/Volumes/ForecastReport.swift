@@ -1,4 +1,4 @@
-// The cost of each host's loss, in words: for `mesh check`, `mesh apply` and the page.
+// Describes what the loss of each host would cost, for `mesh check`, `mesh apply` and the web page.
 
 import AgentLogic
 import HostSupport
@@ -14,7 +14,7 @@ package struct ForecastReport {
         package let lost: String
         package let line: LossForecast.Line
         package fileprivate(set) var state = Finding.State.ok
-        /// Stays the same in JSON, whatever the text is.
+        /// A stable identifier of the outcome for JSON output, independent of the text's wording.
         fileprivate var kind = ""
         fileprivate var successor: String?
         fileprivate var age: Int?
@@ -36,7 +36,7 @@ package struct ForecastReport {
 
     package private(set) var rows: [Row] = []
 
-    /// - Parameter uncopied: describes the mounts of a spec whose content stays on a lost host.
+    /// - Parameter uncopied: returns descriptions of those mounts of a spec whose content would stay on a lost host.
     package init(_ paths: MeshPaths, uncopied: (WorkloadSpec) -> [String]) throws {
         guard let runner = try RunnerClient(paths) else { return }
         if let domain = DomainHosts.ofVolumes(paths) {
@@ -53,7 +53,7 @@ package struct ForecastReport {
         let own = DomainHosts(own: runner)
         let groups: [VolumeGroup] = try own.groups().filter { !$0.dataVolumes.isEmpty }
         guard !groups.isEmpty else { return }
-        // The status for a host's own orders has no records.
+        // Build a status with the volume records, because the status of the local scope has none.
         let list: PlacedList = try own.placed()
         var status = HostStatus(host: list.host, begun: 0)
         status.details.volumeRecords = VolumeRecords(paths: paths).all
@@ -71,7 +71,7 @@ package struct ForecastReport {
         }
     }
 
-    /// Adds that a directory in a container's own files, which looks like data, stays on its host.
+    /// Adds a warning that a directory in a container's file system looks like data and would stay on the lost host.
     package mutating func note(ownFiles directory: String, of name: String, on host: String, fix: String) {
         for index in rows.indices
         where rows[index].lost == host && rows[index].line.workload.description == name {
@@ -81,7 +81,7 @@ package struct ForecastReport {
         }
     }
 
-    /// The worst result for these workloads, in one line; nil where no loss touches them.
+    /// Returns the worst outcome for these workloads as one line, or nil if no host's loss affects them.
     package func summary(of names: Set<WorkloadName>) -> (text: String, isWell: Bool)? {
         let own: [Row] = rows.filter { names.contains($0.line.workload) }
         let ranked: [Row?] = [

@@ -1,4 +1,5 @@
-// A volume on which no program may start, since it isn't the data that its service had, and the choices that a person has.
+// A blocked volume and the user's options. No program may start on the volume, because it doesn't contain the data that its
+// service last had.
 
 import AgentLogic
 import HostSupport
@@ -7,20 +8,20 @@ import Placement
 import Workloads
 
 package struct HeldVolume {
-    /// As `NAMESPACE/NAME`.
+    /// The volume's name, as `NAMESPACE/NAME`.
     package let volume: String
     package let hold: LineageRecord.Hold
-    /// The user's directory of a bind; empty for other volumes.
+    /// The user's directory if the volume is a bind mount; otherwise empty.
     package let location: String
     private let disks: [String]
-    /// Empty for a host that is alone.
+    /// The volume's home host; empty on a standalone host.
     private let home: String
     private let copies: VolumeCopies
     private let copy: VolumeCopies.Copy?
     /// Whether another host has used the volume in a later epoch, as after a restore on the other side of a partition.
     private let hasLaterHome: Bool
 
-    /// The first of these volumes that waits on their home.
+    /// Finds the first of `volumes` that is blocked on their home host. Fails if none is.
     package init?(among volumes: [String], home: String, _ hosts: DomainHosts) throws(CommandError) {
         guard !volumes.isEmpty else { return nil }
         let own: String = try hosts.placed().host
@@ -51,13 +52,13 @@ package struct HeldVolume {
         }
     }
 
-    /// Whether no host has anything that the directory could be compared with.
+    /// Whether no host has another version of the volume that this directory could be compared with.
     package var isOnlyInstance: Bool {
         hold.host.isEmpty && hold.reason != .unreadable && copy == nil && !copies.isRestored(besides: home)
             && !hasLaterHome
     }
 
-    /// `shop/data on a is empty, and had files`
+    /// Why the volume is blocked, such as `shop/data on a is empty, but previously had files`.
     package var reason: String {
         let subject: String =
             volume + (location.isEmpty ? "" : " (\(location))") + (home.isEmpty ? "" : " on \(home)")
@@ -77,7 +78,7 @@ package struct HeldVolume {
     }
 
     package var advice: [String] {
-        // A directory that has its marker lies on the right disk.
+        // In these two cases the directory has its marker file, so the right disk is mounted.
         let mayLackDisk: Bool = ![.behind, .emptied].contains(hold.reason)
         let mount: [String] =
             mayLackDisk ? ["if a disk isn't mounted, mount it, and the service resumes automatically"] : []
@@ -95,7 +96,8 @@ package struct HeldVolume {
                 "\(accept), and set that copy aside: mesh volume accept \(volume)",
             ]
         }
-        // People replace the directories of their projects more often than they mount disks there.
+        // For a bind mount, put the mount advice last, because users replace project directories more often than they mount disks
+        // there.
         return location.isEmpty || hold.reason == .unmounted ? mount + choices : choices + mount
     }
 }

@@ -1,4 +1,4 @@
-// This host's files of `LineageRecord`, from which the runner tells the other hosts.
+// Reads and writes this host's `LineageRecord` files, which the runner reports to the other hosts.
 
 import Glibc
 import HostSupport
@@ -22,12 +22,14 @@ package struct LineageRecords {
         return records
     }
 
-    /// - Parameter volume: as `NAMESPACE/NAME`.
+    /// Returns a volume's record.
+    ///
+    /// - Parameter volume: the name as `NAMESPACE/NAME`.
     package func record(of volume: String) -> LineageRecord? {
         FileBytes.read(file(volume)).flatMap { try? LineageRecord(try CBOR(canonical: $0)) }
     }
 
-    /// The lineages of those volumes that are in order.
+    /// Returns the lineages of those `volumes` that aren't blocked.
     package func lineages(of volumes: [String]) -> [String: Lineage] {
         var lineages: [String: Lineage] = [:]
         for volume in volumes {
@@ -46,7 +48,7 @@ package struct LineageRecords {
         return try body()
     }
 
-    /// A record that exists needs no room, since data has to be able to leave a full disk.
+    /// Writes a volume's record. An existing file can be overwritten without free space, so that data can be moved off a full disk.
     package func write(_ record: LineageRecord, of volume: String) throws(CommandError) {
         let path: String = file(volume)
         let bytes: [UInt8] = record.item.encoded()
@@ -65,7 +67,7 @@ package struct LineageRecords {
         if unlink(file(volume)) == 0 { _ = Durable.syncName(file(volume)) }
     }
 
-    /// A link to the real directory that contained a bind at its last start.
+    /// Returns the path of a symlink to the real directory that contained a bind mount at its last start.
     package func parentLink(of volume: String) -> String {
         "\(FilePath.directory(of: file(volume)))/.\(volume.drop { $0 != "/" }.dropFirst()).parent"
     }

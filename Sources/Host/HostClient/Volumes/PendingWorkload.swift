@@ -1,5 +1,5 @@
-// A workload that the domain is to run but no host runs now, because its data is on a host that is gone, or because it must never
-// run twice. It stays listed until an operator decides.
+// A workload that should run but that no host is running, because its data is on a lost host, or because it must never run twice.
+// It stays listed until an operator decides.
 
 import AgentLogic
 import HostSupport
@@ -12,11 +12,11 @@ package struct PendingWorkload {
     package let workload: WorkloadName
     /// The only host that may run the workload; empty if any may.
     package let home: String
-    /// A clause such as `its data is on d, which is unreachable`
+    /// Why the workload waits, as a clause such as `its data is on d, which is unreachable`.
     package let reason: String
     /// The possible remedies, each with its command.
     package let advice: [String]
-    /// Whether a volume on its home isn't the data that it had.
+    /// Whether the workload waits because a volume on its home host doesn't contain the expected data.
     package private(set) var isHeld = false
 
     package var text: String {
@@ -31,13 +31,15 @@ package struct PendingWorkload {
         ])
     }
 
-    /// - Parameter name: nil for all.
+    /// Returns the workloads that are waiting.
+    ///
+    /// - Parameter name: a single workload, or nil for all.
     package static func all(_ hosts: DomainHosts, of name: WorkloadName? = nil) throws(CommandError)
         -> [PendingWorkload]
     {
         let list = try hosts.placed()
         let known = try hosts.all()
-        // A host that has heard from no other can't know what runs.
+        // A host that hasn't received the domain's state can't know what is running.
         guard list.isHeard, !known.isEmpty else { return [] }
         let claims = known.flatMap { host in
             host.hostStatus.assignments.filter { host.isAlive || $0.value.isOver }.keys
@@ -57,7 +59,7 @@ package struct PendingWorkload {
             }
     }
 
-    /// Services that their home has taken, and doesn't start.
+    /// Returns the services that their home host has accepted but doesn't start.
     package static func onHome(_ hosts: DomainHosts) throws(CommandError) -> [PendingWorkload] {
         var held: [PendingWorkload] = []
         for work in try hosts.placed().works where work.isWanted {
@@ -71,7 +73,7 @@ package struct PendingWorkload {
             }
     }
 
-    /// Services whose home doesn't create a volume, because another order names another home for it.
+    /// Returns the services whose home host doesn't create a volume, because another order names a different home host for it.
     private static func ofSplits(_ hosts: DomainHosts) throws(CommandError) -> [PendingWorkload] {
         let works: [PlacedList.Work] = try hosts.placed().works
         let splits: [VolumeSplit] = VolumeSplit.all(in: works)
@@ -88,7 +90,7 @@ package struct PendingWorkload {
         }
     }
 
-    /// Services whose home answers, and keeps them stopped since too few voters do.
+    /// Returns the services that their home host keeps stopped, because too few of the lease's voters are reachable.
     private static func withoutLease(_ hosts: DomainHosts) throws(CommandError) -> [PendingWorkload] {
         let list = try hosts.placed()
         let works = list.works.filter { $0.isWanted && $0.placement.data.lease != nil }
@@ -171,7 +173,7 @@ package struct PendingWorkload {
             + PendingWorkload.ways(work, copies, isCopied: (group?.copies ?? 1) > 1, command, startAtBoot)
     }
 
-    /// The ways to start the workload without its lost host.
+    /// Returns advice on how to start the workload without its lost home host.
     private static func ways(
         _ work: PlacedList.Work, _ copies: VolumeCopies, isCopied: Bool, _ command: String,
         _ startAtBoot: String

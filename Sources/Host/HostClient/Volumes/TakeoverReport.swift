@@ -1,4 +1,4 @@
-// Whether a service with `takeover` would survive the loss of its home, in words.
+// Describes whether a service with `takeover` (automatic failover) would survive the loss of its home host.
 
 import AgentLogic
 import HostSupport
@@ -11,10 +11,10 @@ package struct TakeoverReport {
     static let witnessAdvice =
         "add a third host as a witness, which needs no space for data: mesh invite --may-run 'witness/*'"
 
-    /// Whether another host would go on by itself.
+    /// Whether another host would take over automatically.
     package private(set) var isReady = false
     package private(set) var text = ""
-    /// Empty where nothing is to be done.
+    /// The suggested remedy; empty if no action is needed.
     package private(set) var fix = ""
 
     package var line: String { text + (fix.isEmpty ? "" : "; \(fix)") }
@@ -23,9 +23,9 @@ package struct TakeoverReport {
         .object(["ready": .bool(isReady), "says": .text(text), "advice": fix.isEmpty ? .null : .text(fix)])
     }
 
-    /// Nil for a group without `takeover`.
+    /// Fails for a group without `takeover`.
     ///
-    /// - Parameter hosts: nil where this host is in no domain.
+    /// - Parameter hosts: nil if this host isn't in a domain.
     package init?(_ group: VolumeGroup, _ hosts: DomainHosts?) throws(CommandError) {
         guard group.takesOver else { return nil }
         let all = try hosts?.all() ?? []
@@ -70,7 +70,7 @@ package struct TakeoverReport {
         }
     }
 
-    /// Nil where there are enough hosts that can vote.
+    /// Returns the problem and its remedy if too few hosts can vote on a lease, otherwise nil.
     private static func shortage(among hosts: [DomainHosts.Host]) -> (what: String, fix: String)? {
         let earlier = hosts.map(\.hostStatus).filter { !$0.details.copiesVolumes }.map(\.host)
         guard hosts.count - earlier.count < 3 else { return nil }
@@ -89,7 +89,7 @@ package struct TakeoverReport {
         )
     }
 
-    /// For `mesh plan` and `mesh apply`.
+    /// Returns the notes about `takeover` that `mesh plan` and `mesh apply` print.
     package static func notes(on specs: [WorkloadSpec], _ paths: MeshPaths) -> [String] {
         let wanted = specs.filter { $0.placement.data.takesOver && !$0.volumes.isEmpty }
         guard !wanted.isEmpty else { return [] }
@@ -106,7 +106,9 @@ package struct TakeoverReport {
 }
 
 extension VolumeRecord.TakeoverNote {
-    /// - Parameter host: the one that has the volume now.
+    /// Describes the takeover for users.
+    ///
+    /// - Parameter host: the host that has the volume now.
     package func wording(on host: String) -> String {
         let ago = max(0, WallTime.currentSeconds() - Int(time / 1_000))
         let age = Int((copyAge + 999) / 1_000)

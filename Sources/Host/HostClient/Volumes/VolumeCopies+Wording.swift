@@ -1,4 +1,4 @@
-// The ages of copies, as people read and type them.
+// Formats and parses the ages of volume copies.
 
 import AgentLogic
 import ConfigFiles
@@ -10,21 +10,21 @@ import Workloads
 extension VolumeCopies {
     static let anyAge = "any"
 
-    /// `was last in use 12m05s ago`, or `is 42s old`
+    /// Describes a copy's age, such as `was last in use 12m05s ago` or `is 42s old`.
     package func wording(of copy: Copy) -> String {
         if copy.held != nil { return "is \(Amount.duration(seconds: age(of: copy))) old" }
         return age(of: copy).map { "was last in use \(Amount.duration(seconds: $0)) ago" }
             ?? "was last in use at an unknown time"
     }
 
-    /// The age to type in order to accept a copy, rounded up so that it still holds some minutes later.
+    /// Returns the age that a user must type to accept a copy, rounded up so that it is still valid some minutes later.
     package func typedAge(of copy: Copy) -> String {
         guard let age = age(of: copy) else { return VolumeCopies.anyAge }
         if age < 5_400 { return "\((age / 60 + 15) / 10 * 10)m" }
         return age < 172_800 ? "\(age / 3_600 + 1)h" : "\(age / 86_400 + 1)d"
     }
 
-    /// Reads the age that the user typed.
+    /// Parses the maximum age of a copy that the user accepts.
     package static func consent(toAge text: String) throws(CommandError) -> Succession.Consent {
         if text == anyAge { return .older(seconds: nil) }
         let duration = try PolicyGrammar.stated { () throws(ConfigurationError) in

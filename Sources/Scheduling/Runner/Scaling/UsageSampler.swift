@@ -22,7 +22,7 @@ final class UsageSampler {
         next = now + Limits.usageDuration
         var seen: Set<Slot> = []
         for entry in entries {
-            // A program's usage before it is ready says nothing about its load.
+            // Skip instances that aren't ready, because their usage says nothing about their load.
             guard case .running(let process, _) = entry.phase, entry.isReady, supervisor.begun[process] != nil
             else {
                 continue

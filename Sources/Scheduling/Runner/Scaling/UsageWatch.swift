@@ -1,4 +1,4 @@
-// The average resource usage of instances, computed from samples. Pure.
+// Computes the average resource usage of instances from samples. Does no I/O.
 
 import Placement
 import Primitives
@@ -13,7 +13,9 @@ struct UsageWatch {
 
     private var series: [Slot: Series] = [:]
 
-    /// - Parameter process: its launch; what an earlier one has used counts for nothing.
+    /// Adds a usage sample.
+    ///
+    /// - Parameter process: the instance's launcher. Samples of an earlier launcher are discarded.
     mutating func note(_ slot: Slot, _ process: Int32, _ usage: ProcessUsage, at now: MonotonicTime) {
         var known = series[slot] ?? Series(process: process, samples: [])
         if known.process != process { known = Series(process: process, samples: []) }
@@ -31,7 +33,7 @@ struct UsageWatch {
             else {
                 return nil
             }
-            // The processor time of a program's orphaned children is lost.
+            // Clamp at zero, because the tick count drops when a program's children are orphaned.
             let ticks = last.usage.ticks - min(last.usage.ticks, first.usage.ticks)
             let milliseconds = max(1, (last.time - first.time).milliseconds)
             return InstanceScaler.Usage(

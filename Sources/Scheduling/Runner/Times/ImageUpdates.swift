@@ -12,10 +12,10 @@ import Workloads
 
 final class ImageUpdates {
     private let paths: MeshPaths
-    /// Stores the time up to which the schedules have been processed.
+    /// The file that stores the time up to which the update schedules have been processed.
     private let updateTimeFile: String
     private var timetable = Timetable()
-    /// Workloads whose time came while another update ran.
+    /// The workloads whose update became due while another update was running.
     private var pending: Set<WorkloadName> = []
     private var running: (process: pid_t, names: [WorkloadName])?
 
@@ -26,6 +26,8 @@ final class ImageUpdates {
 
     var next: WallTime? { timetable.next }
 
+    /// Sets a workload's update schedule from its deployment order.
+    ///
     /// - Parameter order: nil if the workload is stopped or removed.
     func schedule(_ name: WorkloadName, by order: PlacementOrder?) {
         let schedule = order?.spec.map { $0.zoned($0.placement.update) } ?? Schedule()
@@ -33,8 +35,8 @@ final class ImageUpdates {
             schedule.isSet
             ? order.map { max($0.issuedAt, TimeFile.time(in: updateTimeFile) ?? $0.issuedAt) } : nil
         timetable.take(schedule, of: name, last: last, at: WallTime.current(), TimeZones.offset)
-        // An unresponsive registry would keep the update, and so the runner, alive for minutes after its
-        // workloads are gone.
+        // Kill an update whose workloads were all stopped or removed, because an unresponsive registry would keep it, and so the
+        // runner, alive for minutes.
         guard order == nil, let (process, names) = running else { return }
         running?.names.removeAll { $0 == name }
         if names == [name] { kill(-process, SIGKILL) }

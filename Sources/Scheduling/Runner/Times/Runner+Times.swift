@@ -36,10 +36,10 @@ extension Runner {
         }
     }
 
-    /// When the schedules are checked again. The clock may be set meanwhile.
+    /// Returns when the schedules must next be checked. The wait is at most a minute, because the wall clock may be set meanwhile.
     func nextScheduled(at now: MonotonicTime) -> MonotonicTime? {
         let heard = [own, placing].compactMap { $0 }.filter { $0.isSynced(at: now) && !shutdown.isActive }
-        // Times that wait for the other hosts' statuses are due already.
+        // Poll at 250 ms while runs wait for the other hosts' statuses, because those runs are already due.
         let least: MonotonicTime.Duration = .milliseconds(placing?.runs.waitsSince == nil ? 0 : 250)
         return ([timetable.next] + heard.map(\.updates.next)).compactMap { $0 }.min()
             .map { now + min(max(WallTime.current().duration(until: $0), least), .seconds(60)) }
@@ -54,7 +54,7 @@ extension Runner {
         }
     }
 
-    /// The instance count and its reason, for display.
+    /// Returns a workload's autoscaled instance count and the reason for it, for display.
     private func scale(of entry: ManagedWorkload) -> String {
         guard entry.number == 0 else { return "" }
         return (entry.isPlaced ? placing : own)?.placer.scale(of: entry.workload) ?? ""
@@ -71,7 +71,7 @@ extension ManagedFiles {
 }
 
 extension WorkloadSpec {
-    /// Gives a schedule without a time zone the program's zone.
+    /// Returns `times` with the program's time zone (`TZ`), unless the schedule names a zone itself.
     func zoned(_ times: Schedule) -> Schedule {
         guard times.isSet, times.zone == nil else { return times }
         var times = times
@@ -81,7 +81,7 @@ extension WorkloadSpec {
     }
 }
 
-/// A file that holds one time, in milliseconds.
+/// Reads and writes a file that holds one timestamp, in milliseconds since 1970.
 enum TimeFile {
     static func note(_ time: WallTime, in path: String) {
         try? FileBytes.replace(path, with: Array("\(time.milliseconds)".utf8))

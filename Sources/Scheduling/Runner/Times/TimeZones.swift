@@ -4,11 +4,11 @@ import CLinuxShims
 import Glibc
 
 enum TimeZones {
-    /// Seconds by which the zone is ahead of UTC.
+    /// Returns the seconds by which a time zone is ahead of UTC at `moment`.
     ///
-    /// - Parameter name: `Europe/Berlin`; nil for the host's own.
+    /// - Parameter name: a zone such as `Europe/Berlin`; nil for the host's zone.
     static func offset(_ name: String?, _ moment: Int64) -> Int64 {
-        // No launch inherits this variable, and the runner's log is in UTC.
+        // Changing `TZ` is safe, because no launcher inherits it and the runner's log is in UTC.
         if getenv("TZ").map({ String(cString: $0) }) != name {
             if let name { setenv("TZ", name, 1) } else { unsetenv("TZ") }
             tzset()
