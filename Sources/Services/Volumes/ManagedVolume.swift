@@ -7,7 +7,7 @@ import Orders
 import SystemIO
 import Workloads
 
-/// A directory that mesh keeps for the workloads of one namespace: `shop/data`.
+/// A named volume, such as `shop/data`: a directory that mesh manages for the workloads of one namespace.
 package struct ManagedVolume {
     package let namespace: String
     package let name: String
@@ -37,7 +37,7 @@ package struct ManagedVolume {
         }
     }
 
-    /// `data` where one namespace has it, else `shop/data`.
+    /// Looks up a volume by its full name, such as `shop/data`, or by a short name such as `data` if that is unambiguous.
     package static func named(_ text: String, in paths: MeshPaths) throws(CommandError) -> ManagedVolume {
         let all = all(in: paths)
         let found = all.filter { $0.title == text || $0.name == text }
@@ -55,7 +55,7 @@ package struct ManagedVolume {
         return volume
     }
 
-    /// Managed workloads that use the volume, and whether they run.
+    /// Returns the workloads in `kept` that use this volume.
     package func users(_ kept: [ManagedWorkload], in paths: MeshPaths) -> [ManagedWorkload] {
         kept.filter { workload in
             guard workload.workload.namespace == namespace,
@@ -78,13 +78,13 @@ package struct ManagedVolume {
         }
     }
 
-    /// Whether its owner has made it a link to a directory, as on a larger disk.
+    /// Whether the volume is a symbolic link to a directory, for example on a larger disk.
     package var isLinked: Bool {
         FileStatus(directory, followsLink: false)?.isLink == true
             && FileStatus(directory)?.isDirectory == true
     }
 
-    /// The path that its link names; nil where it is no link.
+    /// The target of the volume's symbolic link, or nil if the volume isn't a link.
     package var linkTarget: String? { ManagedVolume.target(ofLink: directory) }
 
     static func target(ofLink path: String) -> String? {
@@ -95,17 +95,17 @@ package struct ManagedVolume {
         return count > 0 ? String(decoding: buffer.prefix(count), as: UTF8.self) : nil
     }
 
-    /// Whether it is mesh's link to the directory of a bind.
+    /// Whether the volume is a link that mesh created to a bind mount's directory.
     package var isUsersDirectory: Bool { name.hasPrefix("bind-") && linkTarget != nil }
 
-    /// A backup would silently omit the volume.
+    /// Throws if the volume is a broken symbolic link, which a backup would silently omit.
     package func refuseBrokenLink() throws(CommandError) {
         guard FileStatus(directory) == nil else { return }
         throw CommandError(
             "\(title) is a broken symbolic link", fix: "mount the disk that \(directory) points to")
     }
 
-    /// A file system mounted there is a separate disk, and must not be replaced or removed with the volume.
+    /// Throws if a file system is mounted at or inside the volume, because a separate disk must not be replaced or removed with it.
     package func refuseMounted() throws(CommandError) {
         guard let parent = realpath(FilePath.directory(of: directory), nil) else { return }
         defer { free(parent) }

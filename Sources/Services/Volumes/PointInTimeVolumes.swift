@@ -1,15 +1,16 @@
-// Volumes of one namespace as they were at one moment, for a program that reads them slowly.
+// A point-in-time view of volumes of one namespace, for a program that reads them slowly.
 
 import HostSupport
 import Workloads
 
 package final class PointInTimeVolumes {
-    /// Holds each volume under its name.
+    /// The directory that contains each volume under its name.
     package private(set) var directory: String
-    /// The volumes as tar is to name them in that directory, so that it follows those that are links.
+    /// The volumes' paths within `directory` to pass to tar, spelled so that tar follows volumes that are links.
     package private(set) var members: [String]
     package private(set) var pauseMilliseconds = 0
-    /// Why the files are those in use, which may change while they are read; nil where nothing is wrong.
+    /// The reason why the snapshot failed, in which case `directory` has the live files, which may change while being read.
+    /// Otherwise nil.
     package private(set) var doubt: String?
     private var store: SnapshotStore?
 

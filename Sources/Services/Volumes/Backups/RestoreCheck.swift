@@ -1,6 +1,6 @@
-// Starts a service on restored volumes, beside the real one, and waits until its health check passes.
+// Tests a backup by starting a trial instance of the service on the restored volumes, and waiting until its health checks pass.
 //
-// The trial has another name, no peers, no egress and no ports. It sees the host's directories read-only.
+// The trial runs alongside the real service under another name, with no peers, egress or ports. It sees host directories read-only.
 
 import AgentLogic
 import Applications
@@ -22,7 +22,7 @@ struct RestoreCheck {
     private let name: WorkloadName
     private let paths: MeshPaths
 
-    /// A trial for each member that has a health check and needs no other service.
+    /// Returns a trial run for each of the group's services that has a health check, no dependencies and no schedule.
     static func all(of group: VolumeGroup, _ paths: MeshPaths) -> [RestoreCheck] {
         guard group.backups.first?.startsOnTrial == true,
             let name = try? WorkloadName(
@@ -49,7 +49,10 @@ struct RestoreCheck {
         }
     }
 
-    /// - Parameter tree: holds the restored volumes under their names, and holds them again afterwards.
+    /// Starts the trial instance, and throws if it doesn't become healthy.
+    ///
+    /// - Parameter tree: the directory with the restored volumes under their names. They are moved out for the trial and back
+    ///   afterwards.
     func run(on tree: String) throws {
         guard var original = spec.readConfiguration() else {
             throw CommandError("cannot read the config of \(spec.workload)", fix: "apply it again")
@@ -74,7 +77,7 @@ struct RestoreCheck {
         }
         for (volume, place) in zip(volumes, places) {
             try PrivateDirectory.make(FilePath.directory(of: place), in: paths)
-            // The others are small files that came with the order.
+            // Volumes that weren't restored are small files embedded in the deployment order, and are copied instead.
             let isRestored = spec.volumes.contains("\(spec.workload.namespace)/\(volume)")
             let source =
                 isRestored ? "\(tree)/\(volume)" : paths.volumeDirectory(volume, of: spec.workload.namespace)
@@ -93,7 +96,8 @@ struct RestoreCheck {
         try launch(file)
     }
 
-    /// Lets binds and the image's volumes show the restored data. A directory inside a volume stays the host's, and read-only.
+    /// Redirects bind mounts and image-declared volumes to the restored data. A mount of a volume's subdirectory remains a
+    /// read-only host directory.
     private func nameMounts(in image: inout ImageSettings, of program: String) {
         guard !image.name.isEmpty else { return }
         for mount in spec.mounts where mount.isRedirected && mount.program == program && mount.subpath.isEmpty
@@ -103,7 +107,7 @@ struct RestoreCheck {
         }
     }
 
-    /// Takes over only the settings that reach nothing outside of the workload.
+    /// Returns the trial's configuration, which copies only the settings that give no access outside the workload.
     private func isolated(_ original: WorkloadConfiguration, _ volumes: [String]) -> WorkloadConfiguration {
         func redirect(_ image: inout ImageSettings) {
             for (index, volume) in image.volumes.enumerated() {
@@ -150,7 +154,7 @@ struct RestoreCheck {
         )
     }
 
-    /// - Returns: nil once all checks have passed; else the last output of the one that hasn't.
+    /// Polls the health checks until they pass. Returns nil on success, or a message with the last output of the failing check.
     private func illness(unless hasEnded: () -> Bool) -> String? {
         for check in RestoreCheck.checks(of: spec) {
             let duration =
@@ -179,7 +183,7 @@ struct RestoreCheck {
     }
 }
 
-/// A forked process whose output is kept. It ends with its parent.
+/// A forked process whose output is captured, and which is killed when its parent exits.
 private final class Child {
     private let process: pid_t
     private let output = mesh_memory_file("output")
@@ -198,7 +202,7 @@ private final class Child {
         process = child
     }
 
-    /// Nil while it runs.
+    /// The process's wait status, or nil while it is running.
     var status: Int32? {
         var status: Int32 = 0
         if waitStatus == nil, waitpid(process, &status, WNOHANG) == process { waitStatus = status }

@@ -1,4 +1,4 @@
-// The progress of a long restore. Neither tar nor every restic reports one, so it is the room that the disk has lost.
+// Estimates the progress of a long restore from the decrease in free disk space, because tar and some restic versions report none.
 
 import HostSupport
 import Primitives
@@ -15,7 +15,7 @@ package final class RestoreProgress {
         progress.expected = bytes
     }
 
-    /// Sends a notice where one is due.
+    /// Samples the free disk space, and sends a progress notice if one is due.
     package func report() {
         let now: Int = min(free, DiskSpace.room(at: directory) ?? free)
         if now < free, let line = progress.add(free - now, at: MonotonicTime.awakeMilliseconds()) {

@@ -1,5 +1,5 @@
-// `backup:`: a service's volumes go into a repository of restic, from one snapshot. Once a week the newest backup is restored
-// beside them, and the service is started on it (`RestoreCheck`).
+// Implements `backup:`, which saves a single snapshot of a service's volumes to a restic repository. Once a week, the newest
+// backup is restored separately, and a trial instance of the service is started on it (`RestoreCheck`).
 
 import AgentLogic
 import Glibc
@@ -21,12 +21,12 @@ package struct ScheduledBackup {
     let volumes: [String]
     private let paths: MeshPaths
 
-    /// Nil where the service asks for none, or has no data here.
+    /// Returns nil if the service has no backup configured, or has no data on this host.
     package init?(_ group: VolumeGroup, _ paths: MeshPaths) {
         volumes = group.volumes.filter {
             FileStatus(ManagedVolume($0, in: paths).directory, followsLink: false) != nil
         }
-        // The files that mesh writes itself are there a moment before the data.
+        // Wait for a data volume to exist, because the files that mesh generates appear slightly earlier.
         let awaited: [String] = group.dataVolumes.isEmpty ? volumes : group.dataVolumes
         guard awaited.contains(where: volumes.contains), let settings = group.backups.first else {
             return nil
@@ -40,7 +40,8 @@ package struct ScheduledBackup {
         (VolumeRecords(paths: paths).record(of: volumes[0])?.backups ?? .init()).counting(for: settings)
     }
 
-    /// The job's name. A new name makes the job run at once: when the settings change, or the key or the target appears.
+    /// The job's name. It changes when the settings change or the key or backup host becomes available, which makes the job run
+    /// immediately.
     package var name: String {
         var hasher = Hasher()
         hasher.combine(group.backups)
@@ -52,10 +53,11 @@ package struct ScheduledBackup {
         return "the backup of \(group.title) (\(UInt16(truncatingIfNeeded: hasher.finalize())))"
     }
 
-    /// A repository of an earlier release is opened at once, which repairs it and records its id.
+    /// Whether the job should run: a backup is due, or the repository's id is unrecorded, as after an earlier release. Opening
+    /// the repository repairs it and records the id.
     package var isDue: Bool { isOwed || state.repository.isEmpty }
 
-    /// The volumes that have no backup on record.
+    /// The volumes that have no recorded backup.
     private var newVolumes: [String] {
         let lacking: [String] = group.volumesWithoutBackup(VolumeRecords(paths: paths).record(of:))
         return lacking.filter(volumes.contains) + (state.time == 0 ? [volumes[0]] : [])
@@ -65,7 +67,8 @@ package struct ScheduledBackup {
 
     private var isOwed: Bool {
         guard newVolumes.isEmpty else { return true }
-        // Parts that have just been joined have backups from different times. Backups that were only found mustn't be buried.
+        // Back up a newly merged group immediately, because its parts' backups are from different times. But don't supersede
+        // backups that were only discovered in the repository.
         if state.jointKey != jointKey, !jointKey.isEmpty, state.time > state.foundTime, state.trouble.isEmpty
         {
             return true
@@ -78,11 +81,11 @@ package struct ScheduledBackup {
         }
     }
 
-    /// Notes the outcome in the volumes' records.
+    /// Runs the backup, and stores the outcome in the volumes' records.
     ///
     /// - Parameters:
-    ///   - isForced: also where another process has just made one.
-    ///   - acceptsNewRepository: the former repository of the place may be gone.
+    ///   - isForced: whether to back up even if no backup is due, as when another process has just created one.
+    ///   - acceptsNewRepository: whether to accept that the destination's previous repository no longer exists.
     package func run(isForced: Bool, acceptsNewRepository: Bool = false) throws {
         let store = try SnapshotStore(.backup, of: volumes, in: paths)
         guard isForced || isDue else { return }
@@ -96,9 +99,10 @@ package struct ScheduledBackup {
             let restic = try Restic(
                 settings, key: try BackupKey.needed(for: group, paths), for: volumes[0], paths)
             let id = try restic.open(at: place)
-            // The backup that an earlier release has on record may be among the files that a repair has set aside.
+            // Check that the recorded backup still exists, because a repair may have set aside a backup made by an earlier release.
             let isMissing = try !isWanted && restic.backups().last(of: volumes[0]) == nil
-            // A part that has joined the group may have its backups in this repository under another key.
+            // Find the volumes already backed up to this repository. A service that joined the group may have used another key
+            // for them.
             let known: [String] = volumes.filter { volume in
                 VolumeRecords(paths: paths).record(of: volume).map {
                     $0.backups.repository == id && $0.backups.time > 0
@@ -111,7 +115,7 @@ package struct ScheduledBackup {
                     restic, by: store, unlessFound: isForced ? [] : newVolumes.filter { !known.contains($0) })
             }
             if isMade {
-                // Older backups stay while the newest one fails its trial.
+                // Test the restore before pruning, so that older backups are retained while the newest fails its trial.
                 try tryIfDue(restic, in: store)
                 try restic.forgetOlder(volumes, keeping: group.backups.map(\.keep).max() ?? settings.keep)
             }
@@ -124,11 +128,13 @@ package struct ScheduledBackup {
         }
     }
 
-    /// - Parameter new: volumes of which this host has made no backup.
-    /// - Returns: false if the repository has backups of those, and none was made.
+    /// Takes a snapshot and backs it up.
+    ///
+    /// - Parameter new: the volumes that this host has never backed up.
+    /// - Returns: false, without backing up, if the repository already has a backup of any volume in `new`.
     private func backUp(_ restic: Restic, by store: SnapshotStore, unlessFound new: [String]) throws -> Bool {
         for volume in volumes { try ManagedVolume(volume, in: paths).refuseBrokenLink() }
-        // A service that was applied again after a loss must not bury the backup that is about to be restored.
+        // A service that was redeployed after data loss must not supersede the backup that is about to be restored.
         if !new.isEmpty, let found = try new.compactMap(restic.backups().last(of:)).first {
             try note {
                 ($0.time, $0.foundTime) = (UInt64(max(1, found.seconds)), UInt64(WallTime.currentSeconds()))
@@ -136,7 +142,8 @@ package struct ScheduledBackup {
             }
             return false
         }
-        // A database that is still setting itself up wouldn't start from it.
+        // Before the first backup, wait for the service to be healthy, because a database wouldn't start from a half-initialized
+        // snapshot.
         if !new.isEmpty { RestoreCheck.awaitOriginals(of: group, paths) }
         try VolumeExaminer(group, paths).verify(group)
         let lineages: [String: Lineage] = LineageRecords(paths: paths).lineages(of: volumes)
@@ -149,11 +156,12 @@ package struct ScheduledBackup {
         return true
     }
 
-    /// Restores into the snapshot's directory, since the snapshot has shown that there is room.
+    /// Runs the weekly restore test if it is due. Restores into the snapshot's directory, where the snapshot has shown that there
+    /// is space.
     private func tryIfDue(_ restic: Restic, in store: SnapshotStore) throws {
         let trials = RestoreCheck.all(of: group, paths)
         let last = trials.isEmpty ? state.trialTime : state.startTime
-        // An hour early, or a daily backup would put it off by a day.
+        // Allow the test to run an hour early, because a daily backup could otherwise postpone it by a day.
         guard WallTime.currentSeconds() + 3_600 - Int(last) >= ScheduledBackup.trialSeconds else { return }
         guard let backup = try restic.backups().last(of: volumes[0]) else {
             throw CommandError("the repository doesn't list the new backup", fix: "inspect it with restic")

@@ -1,4 +1,4 @@
-// A home's part: takes a snapshot of a service's volumes, and sends other hosts the blocks that they lack.
+// The home host's side of volume replication: takes a snapshot of a service's volumes, and sends other hosts the blocks that they lack.
 
 import AgentLogic
 import Glibc
@@ -9,7 +9,7 @@ import Primitives
 import Workloads
 
 package final class CopySender {
-    /// The age up to which the holder of an unchanged copy isn't called.
+    /// The age below which an unchanged copy isn't refreshed in routine runs, so that its host isn't contacted.
     private static let idleMilliseconds: UInt64 = 45_000
 
     private let group: VolumeGroup
@@ -19,17 +19,17 @@ package final class CopySender {
     private var record: VolumeRecord
     private var points: VolumePoints
 
-    /// Databases don't read the files of another kind of processor.
+    /// This host's CPU architecture. Sent with each copy, because databases can't read files written on another architecture.
     package static var processor: String {
         var name = utsname()
         uname(&name)
         return withUnsafeBytes(of: name.machine) { String(decoding: $0.prefix { $0 != 0 }, as: UTF8.self) }
     }
 
-    /// See `MoveSource`. A draft is no copy, and its link can't be used again.
+    /// Whether the snapshot is a draft for a move (see `MoveSource`). A draft isn't a valid copy, and its link can't be reused.
     package var isDraft: Bool { snapshot.isDraft }
 
-    /// Takes the snapshot, if the volumes are the right ones.
+    /// Verifies that the local volumes are the group's valid data, and takes the snapshot.
     package convenience init(_ group: VolumeGroup, tries: Int, _ paths: MeshPaths, move: MoveSource? = nil)
         throws
     {
@@ -37,7 +37,7 @@ package final class CopySender {
         try self.init(unverified: group, tries: tries, paths, move: move)
     }
 
-    /// Takes a snapshot of a former home's volumes, which is only compared.
+    /// Takes an unverified snapshot on a former home host. The snapshot is used only for comparison.
     convenience init(ofFormer group: VolumeGroup, _ paths: MeshPaths) throws {
         try self.init(unverified: group, tries: 1, paths, move: MoveSource())
     }
@@ -90,9 +90,10 @@ package final class CopySender {
             for: link.peer.host, in: snapshot.store)
     }
 
-    /// Only renews the age of a copy that is up to date, which needs no new point and so no write on this host.
+    /// Updates the copy on `host`. If the content is unchanged, only refreshes the copy's timestamp, which needs no new lineage
+    /// point and so no local write.
     ///
-    /// - Parameter isRoutine: whether such a copy may be left alone while it is young.
+    /// - Parameter isRoutine: whether an unchanged copy that is still recent may be skipped.
     private func renew(on host: String, holder: HostStatus?, isRoutine: Bool) throws {
         var record = record
         record.lineages = LineageRecords(paths: paths).lineages(
@@ -113,7 +114,7 @@ package final class CopySender {
 
     // MARK: Copies
 
-    /// Renews as many copies as the service is to have, and notes in its volumes' records why any are missing.
+    /// Updates as many copies as the service is configured to have, and records in its volumes' records why any are missing.
     package static func renew(
         _ group: VolumeGroup, in view: VolumeView, tries: Int, isRoutine: Bool = false, _ paths: MeshPaths
     )
@@ -161,7 +162,8 @@ package final class CopySender {
         _ group: VolumeGroup, besides served: [String], _ view: VolumeView, _ paths: MeshPaths
     ) {
         let lineages: [String: Lineage] = LineageRecords(paths: paths).lineages(of: group.volumes)
-        // Without lineages a holder would take it for a person's command.
+        // Send no drop request without lineages (version histories), because the receiving host would treat it as a user's
+        // explicit removal.
         guard !lineages.isEmpty || group.dataVolumes.isEmpty else { return }
         for host in view.surplus(of: group, besides: served) {
             guard let link = try? HostLink(to: host, paths) else { continue }
@@ -179,7 +181,7 @@ package final class CopySender {
 
     // MARK: Moves
 
-    /// The file by which a former home knows that another host has all that it had.
+    /// Returns the path of the receipt file, which tells a former home host that another host received all its data.
     package static func receipt(_ group: VolumeGroup, _ paths: MeshPaths) -> String {
         SnapshotStore.directory(.own, of: group.volumes, in: paths) + "/moved"
     }

@@ -1,5 +1,5 @@
-// Volumes whose service has gone on elsewhere. They are removed only if the new home has provably got every byte; all
-// others are kept aside under another name, since they may hold writes that no copy has.
+// Cleans up the volumes of a service that now runs on another host. They are deleted only if the new home host provably has every
+// byte. Otherwise they are set aside under another name, because they may hold writes that no copy has.
 
 import AgentLogic
 import HostClient
@@ -17,7 +17,8 @@ package enum FormerHome {
             try hasMoved(group, paths) ? group.volumes : unchangedVolumes(of: group, paths)
         let store = try SnapshotStore(.own, of: group.volumes, in: paths)
         let lineages = LineageRecords(paths: paths)
-        // The service may be moving back here meanwhile, and an adoption replaces a volume under the same lock.
+        // Hold the volume's lock, because the service may be moving back here, and adopting a copy replaces the volume under the
+        // same lock.
         for title in group.volumes {
             try lineages.locking(title) {
                 var local = VolumeController.Local()
@@ -30,7 +31,8 @@ package enum FormerHome {
                     volume.isUsersDirectory
                         || FileStatus(volume.directory, followsLink: false)?.isLink == false
                 else { return try volume.setAside(paths) }
-                // Rename first: half a volume must never look like a whole one. Of a user's directory only the link goes.
+                // Rename before deleting, so that a partly deleted volume never looks complete. For a user's directory, only the
+                // link is removed.
                 let run = try UserNamespaceRun.run([
                     "mv", "-T", "--", volume.directory, "\(store.directory)/\(volume.name).moved",
                 ])
@@ -40,12 +42,12 @@ package enum FormerHome {
         store.remove()
     }
 
-    /// Sets aside the volumes that a restore has left unused, unless another restore has replaced them meanwhile.
+    /// Sets aside restored volumes that the service didn't end up using, unless another restore has replaced them meanwhile.
     ///
-    /// - Parameter restored: the id of each volume.
+    /// - Parameter restored: the lineage id of each restored volume.
     package static func setAside(restored: [String: UInt64], of group: VolumeGroup, _ paths: MeshPaths) throws
     {
-        // A runner that has just started presumes that a lost home is alive, so only the home's own answer counts.
+        // Require a response from the home host itself, because a newly started runner assumes that a lost host is alive.
         guard let used = try lineagesAtHome(of: group, paths) else { return }
         let lineages = LineageRecords(paths: paths)
         for (title, id) in restored.sorted(by: { $0.key < $1.key }) {
@@ -63,7 +65,8 @@ package enum FormerHome {
         }
     }
 
-    /// The volumes that are as the new home's copy had them, if that home says that it has their descendants.
+    /// Returns the volumes that are unchanged since they were last copied to the new home host, if that host confirms that its
+    /// data descends from them.
     private static func unchangedVolumes(of group: VolumeGroup, _ paths: MeshPaths) throws -> [String] {
         let directory: String = SnapshotStore.directory(.own, of: group.volumes, in: paths)
         guard let sent = SentSnapshot(to: group.home, in: directory), !sent.lineages.isEmpty,
@@ -79,21 +82,24 @@ package enum FormerHome {
         }.map(\.key)
     }
 
-    /// Whether the volumes are as a move has sent them, and the new home says that it has their descendants.
+    /// Returns whether the volumes are unchanged since a move sent them, and the new home host confirms that its data descends
+    /// from them.
     private static func hasMoved(_ group: VolumeGroup, _ paths: MeshPaths) throws -> Bool {
         guard let receipt = try? FileContent.read(CopySender.receipt(group, paths), atMost: 1_024),
             receipt == (try? CopySender(ofFormer: group, paths))?.receipt(from: group.home)
         else { return false }
         guard let there = try lineagesAtHome(of: group, paths) else { return true }
         let own: [String: Lineage] = LineageRecords(paths: paths).lineages(of: group.volumes)
-        // A directory that has returned with its disk may have lost its lineage, and then nothing proves a descendant.
+        // Require a lineage for each existing volume. A directory on a reattached disk may have lost it, and then descent can't
+        // be proved.
         let isKnown: Bool = group.dataVolumes.allSatisfy {
             own[$0] != nil || FileStatus(ManagedVolume($0, in: paths).directory) == nil
         }
         return isKnown && CopyRules.mayDelete(own, beside: there)
     }
 
-    /// Returns nil for a home of an earlier release, which has no lineages. Throws if the home doesn't answer, so that the job is retried.
+    /// Queries the home host for its volumes' lineages. Returns nil if it runs an earlier release without lineages. Throws if it
+    /// doesn't respond, so that the job is retried.
     private static func lineagesAtHome(of group: VolumeGroup, _ paths: MeshPaths) throws -> [String: Lineage]?
     {
         guard let hosts = try DomainHosts.ofVolumes(paths)?.all() else { throw CommandError.silence }

@@ -15,7 +15,7 @@ package struct GroupMove {
     private let group: VolumeGroup
     private let host: String
     private let hosts: DomainHosts
-    /// A version that is set aside on the home, and replaces its volume while the group is stopped.
+    /// A set-aside version on the home host that is to replace its volume while the group is stopped.
     var aside: String?
 
     package init(_ group: VolumeGroup, to host: String, _ hosts: DomainHosts) throws {
@@ -44,7 +44,8 @@ package struct GroupMove {
         }
     }
 
-    /// A mount that keeps the group on its home: one of its own, or another project's that shows its data there.
+    /// Returns an error if a mount pins the group to its home host: either the group's own mount, or another project's mount of
+    /// its data.
     private static func tie(of group: VolumeGroup, to home: HostStatus, _ paths: MeshPaths) -> CommandError? {
         if let mount = group.fixedMount {
             return CommandError(
@@ -70,8 +71,10 @@ package struct GroupMove {
         }
     }
 
-    /// - Parameter returns: whether binds that began on that host take the place of their directories there.
-    /// - Returns: what has become of the service.
+    /// Moves the group, and waits until its services run again.
+    ///
+    /// - Parameter returns: whether bind mounts that originated on the target host replace their original directories there.
+    /// - Returns: a description of the outcome, to be printed after the service's name.
     package func carryOut(returns: Bool = false) throws -> String {
         let begin: Int = try takeSteps(MoveController(group, to: host, returns: returns))
         try awaitStart()
@@ -95,7 +98,8 @@ package struct GroupMove {
 
     private func send(by source: HostLink, isLast: Bool) throws -> UInt64 {
         do {
-            // By the last pass the home has followed the group's stop, so its orders are current.
+            // Omit the workloads in the last pass, because the home host has processed the group's stop by then, so its orders
+            // are current.
             let answer = try source.renew(
                 group.volumes[0], to: host, isLast: isLast, workloads: isLast ? [] : group.workloads)
             guard case .renewed(_, let time, _) = answer else { throw HostMessage.unexpected }
@@ -107,7 +111,8 @@ package struct GroupMove {
         }
     }
 
-    /// - Returns: when the group was stopped, by `MonotonicTime.awakeMilliseconds`.
+    /// Runs the controller's steps to completion. Returns the time at which the group was stopped, from
+    /// `MonotonicTime.awakeMilliseconds`.
     private func takeSteps(_ first: MoveController) throws -> Int {
         var controller: MoveController = first
         let volume: String = group.volumes[0]
@@ -136,10 +141,10 @@ package struct GroupMove {
                         Table.visible("mesh: copying the data of \(group.title) to \(host)") + "\n")
                 case .send(let isLast): sentAt = try send(by: link(group.home), isLast: isLast)
                 case .stop(let current):
-                    // Ctrl-C could leave the service stopped.
+                    // Ignore termination signals from here on, because Ctrl-C could leave the service stopped.
                     handlers = [SIGINT, SIGHUP, SIGTERM].map { ($0, signal($0, SIG_IGN)) }
                     stoppedAt = MonotonicTime.awakeMilliseconds()
-                    // `mesh eject` moves services that it has paused itself.
+                    // Exclude services that are already paused, because `mesh eject` moves services that it has paused itself.
                     let stop = try ServicePause(
                         of: current.members.map(\.spec.workload), hosts, includesPaused: false)
                     try ask(group.home, .hold(volume: volume, orders: stop.resumptions))
@@ -159,7 +164,7 @@ package struct GroupMove {
         return stoppedAt
     }
 
-    /// Waits for a step that has something to do.
+    /// Blocks until the controller returns a step other than `.wait`, or nil if the move is complete.
     private func next(of controller: inout MoveController) throws -> MoveController.Step? {
         var step: MoveController.Step?
         try hosts.runner.wait(deadline: nil, recheck: 1_000) {
@@ -187,9 +192,9 @@ package struct GroupMove {
         }
     }
 
-    /// For `mesh hosts drain`: moves each service with volumes to the best host that takes it.
+    /// Moves each service with volumes from `host` to the best host that accepts it, for `mesh hosts drain`.
     ///
-    /// - Returns: why any has stayed, or doesn't run at its new home.
+    /// - Returns: an error message for each service that didn't move, or doesn't run on its new host.
     static func empty(_ host: String, besides namespaces: Set<String>, _ hosts: DomainHosts) throws
         -> [String]
     {

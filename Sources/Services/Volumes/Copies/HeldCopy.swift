@@ -1,4 +1,4 @@
-// This host's copy of another host's volumes. It is whole at every moment, as the older snapshot or as the newer one.
+// This host's copy of another host's volumes. Updates are atomic: the copy is always either the older or the newer snapshot.
 
 import AgentLogic
 import CLinuxShims
@@ -19,16 +19,16 @@ package struct HeldCopy {
     private let paths: MeshPaths
 
     private var indexFile: String { store.directory + "/index" }
-    /// Holds the record of a snapshot from just before the copy becomes that snapshot, until the record is written.
+    /// The file that stores an incoming snapshot's record from just before the snapshot is committed until the record is published.
     private var offerFile: String { store.directory + HeldCopy.offerName }
     private var files: CopyReceiver { CopyReceiver(of: volumes, in: store) }
 
-    /// Waits until no other process uses the copy.
+    /// Opens the copy, and blocks until no other process uses it.
     package init(of volumes: [String], _ paths: MeshPaths) throws {
         self.volumes = volumes
         self.paths = paths
         store = try SnapshotStore(.copy, of: volumes, in: paths)
-        // A damaged copy can still be removed.
+        // Ignore errors, so that a damaged copy can still be opened and removed.
         try? finishTransfer()
     }
 
@@ -36,11 +36,11 @@ package struct HeldCopy {
         VolumeRecords(paths: paths).copies(of: volumes).first { $0.volumes == volumes }
     }
 
-    /// Answers an offer, and returns once the copy is the snapshot with this digest, and has its record.
+    /// Receives an offered snapshot. Returns once the copy matches `digest` and its record is stored.
     package func receive(_ record: VolumeRecord, _ digest: [UInt8], over link: HostLink) throws {
         link.stream.setTimeout(seconds: 3 * HostLink.silenceSeconds)
         try finishTransfer()
-        // A newer snapshot may have fewer owners than the one that is held.
+        // Fail on unusable file owners only if the snapshot is unchanged, because a newer snapshot may have fewer owners.
         if let failure = try reviewOwners(), isSnapshot(digest) { throw failure }
         do { try files.receive(digest, over: link) { try announce(record, digest) } } catch let unusable
             as SnapshotOwners.Unusable
@@ -54,11 +54,12 @@ package struct HeldCopy {
         FileBytes.read(indexFile, limit: HostMessage.bytesMaximum).map { BLAKE2b.hash($0) } == digest
     }
 
-    /// Notes in the copy's record whether this host could unpack it, so that other hosts don't count on one that it can't.
+    /// Checks whether this host can map the copy's file owners, and stores the result in the copy's record, so that other hosts
+    /// don't rely on a copy that can't be unpacked.
     private func reviewOwners() throws -> CommandError? {
         guard var held = record else { return nil }
         var failure: CommandError?
-        // The next transfer repairs a damaged index.
+        // Ignore other errors, because the next transfer repairs a damaged index.
         do { try files.requireOwners() } catch { failure = (error as? SnapshotOwners.Unusable)?.error }
         if held.trouble != failure?.what ?? "" {
             held.trouble = failure?.what ?? ""
@@ -67,7 +68,8 @@ package struct HeldCopy {
         return failure
     }
 
-    /// Takes the record if the copy is that very snapshot. No content changes, so an old point can do no harm here.
+    /// Stores the offered record if the copy already matches `digest`, and returns whether it did. An old lineage point is
+    /// harmless here, because no content changes.
     package func confirm(_ offered: VolumeRecord, _ digest: [UInt8]) throws -> Bool {
         try finishTransfer()
         guard let held = record, CopyRules.isSame(offered, as: held),
@@ -87,7 +89,8 @@ package struct HeldCopy {
         unlink(offerFile)
     }
 
-    /// After a crash the record may name an older point than the content has, and a home at that point could overwrite it.
+    /// Completes a transfer that a crash interrupted. Otherwise the record could name an older lineage point than the content
+    /// has, and a home host at that point could overwrite the content.
     private func finishTransfer() throws {
         guard let bytes = FileBytes.read(offerFile) else { return }
         try files.replay()
@@ -100,19 +103,19 @@ package struct HeldCopy {
         unlink(offerFile)
     }
 
-    /// Whether a transfer is being committed, or has broken off in that. Opening the copy finishes it.
+    /// Returns whether a transfer is being committed, or was interrupted during its commit. Opening the copy completes it.
     package static func isUnfinished(_ record: VolumeRecord, _ paths: MeshPaths) -> Bool {
         FileStatus(SnapshotStore.directory(.copy, of: record.volumes, in: paths) + offerName) != nil
     }
 
-    // MARK: Ending
+    // MARK: Adopting and removing the copy
 
-    /// Turns the copy into volumes. A volume that lies here under the same name is kept aside.
+    /// Turns the copy into live volumes. An existing local volume of the same name is set aside.
     ///
     /// - Parameters:
-    ///   - wanted: those of its volumes that are needed.
-    ///   - departed: those that get a copy of their own. All others are set aside.
-    ///   - takeover: the note for each volume's record, if the copy replaces a lost home.
+    ///   - wanted: the copy's volumes that are needed.
+    ///   - departed: the volumes to split off into a separate copy. All remaining volumes are set aside.
+    ///   - takeover: the note for each volume's record, if the copy replaces a lost home host.
     package func adopt(
         _ record: VolumeRecord, only wanted: [String], keeping departed: [String] = [],
         takeover: VolumeRecord.TakeoverNote? = nil
@@ -124,7 +127,7 @@ package struct HeldCopy {
                 fix: "stop the program first")
         }
         for volume in kept { try volume.refuseMounted() }
-        // The services must start even if the disk has no room for that copy's index.
+        // Ignore a failed split, because the services must start even if the disk has no space for the new copy's index.
         let isSplit: Bool = !departed.isEmpty && (try? split(departed, from: record)) != nil
         let needed: [String] = wanted + (isSplit ? departed : [])
         try unpack(record, keepsOnePoint: true) { tree in
@@ -133,7 +136,8 @@ package struct HeldCopy {
                 try volume.replace(
                     by: "\(tree)/\(volume.name)", lineage: record.lineages[volume.title], paths)
             }
-            // These records precede the removal of the copy's record, so that a request that is repeated after a crash finds either.
+            // Write these records before the copy's record is removed, so that a request repeated after a crash finds at least
+            // one of them.
             for volume in kept {
                 var own = VolumeRecord(volumes: [volume.title], epoch: record.epoch)
                 (own.backups, own.takeover) = (record.backups, takeover)
@@ -142,9 +146,9 @@ package struct HeldCopy {
         }
     }
 
-    /// Deletes a copy that its home no longer renews, or sets it aside.
+    /// Deletes a copy that its home host no longer updates, or sets it aside if deleting it could lose writes.
     ///
-    /// - Parameter departed: the volumes that get a copy of their own first.
+    /// - Parameter departed: the volumes to split off into a separate copy before the deletion.
     package func retire(after lineages: [String: Lineage], of home: String, keeping departed: [String]) throws
     {
         guard let record, departed != volumes else { return }
@@ -153,14 +157,14 @@ package struct HeldCopy {
         ) {
             try HostInventory.lineages(on: home, paths)
         }
-        // Without the home's answer the copy stays until the next round.
+        // If the home host didn't respond, leave the copy until the next round.
         guard let mayDelete else { return }
         guard mayDelete else { return try setAside(record) }
         if !departed.isEmpty { try split(departed, from: record) }
         try remove(record)
     }
 
-    /// Makes a separate copy of some volumes. It shares its files with this copy, which must be removed next.
+    /// Creates a separate copy of some volumes. It is hard-linked to this copy's files, so this copy must be removed next.
     private func split(_ titles: [String], from record: VolumeRecord) throws {
         try files.replay()
         let names: [[UInt8]] = titles.map { Array(ManagedVolume($0, in: paths).name.utf8) }
@@ -183,7 +187,7 @@ package struct HeldCopy {
         try VolumeRecords(paths: paths).write(part)
     }
 
-    /// Keeps a copy whose writes its home lacks, as volumes that are set aside.
+    /// Unpacks the copy into set-aside volumes, to preserve writes that its home host lacks.
     package func setAside(_ record: VolumeRecord) throws {
         try unpack(record, keepsOnePoint: false) { tree in
             try setAside(volumes, in: tree, of: record.source)
@@ -201,14 +205,15 @@ package struct HeldCopy {
         }
     }
 
-    /// Ends the copy.
+    /// Unpacks the copy into plain directories, passes them to `take`, and removes the copy.
     ///
     /// - Parameters:
-    ///   - keepsOnePoint: whether services are to start on the volumes.
-    ///   - take: gets the directory that holds each volume under its name.
+    ///   - keepsOnePoint: whether services will start on the volumes, which must then be from a single point in time.
+    ///   - take: receives the directory that contains each volume under its name.
     private func unpack(_ record: VolumeRecord, keepsOnePoint: Bool, _ take: (String) throws -> Void) throws {
         try files.replay()
-        // The volume will share its files, which no later update may touch. A try that broke off has left it there.
+        // Rename the store first, because the volume will share its files, which later updates must not touch. An interrupted
+        // attempt has already renamed it.
         let taken = try SnapshotStore(.taken, of: volumes, in: paths)
         if FileStatus(indexFile) != nil {
             taken.remove()
@@ -217,7 +222,7 @@ package struct HeldCopy {
             }
         }
         if record.hasSeveralParts, keepsOnePoint {
-            // The services must start even if the disk has no room for a second version of the database.
+            // Only log a failure, because the services must start even if the disk has no space for a second version of the database.
             do { try HeldLog(of: volumes, paths).setAside(besides: taken.directory, of: record.source) } catch
             {
                 AgentLog.write(
@@ -238,7 +243,7 @@ package struct HeldCopy {
         try SnapshotStore(.taken, of: volumes, in: paths).remove()
     }
 
-    /// The directories of first copies, moves and adoptions that broke off, and that nobody has gone on with for an hour.
+    /// Returns the directories left by interrupted initial copies, moves and adoptions that haven't been modified for an hour.
     package static func abandoned(
         besides copies: [VolumeRecord], _ paths: MeshPaths, at now: Int = WallTime.currentSeconds()
     )
@@ -254,7 +259,7 @@ package struct HeldCopy {
         .filter { !known.contains($0) && FileStatus($0).map { $0.modified < now - 3_600 } == true }
     }
 
-    /// Skips directories that a transfer is using.
+    /// Removes abandoned directories, except those that a transfer has locked.
     package static func remove(abandoned directories: [String]) {
         for directory in directories {
             let lock = open(directory + ".lock", O_RDWR | O_CLOEXEC)

@@ -1,4 +1,4 @@
-// Renews this host's copies once more when it shuts down, after the programs have ended.
+// Updates the copies of this host's volumes one last time at shutdown, after the programs have exited.
 
 import AgentLogic
 import Glibc
@@ -10,7 +10,8 @@ import SystemIO
 import Workloads
 
 package enum LastCopies {
-    /// The hidden subcommand `VolumeRecord.lastCopiesSubcommand`. The runner ends it when the shutdown can wait no longer.
+    /// Runs the hidden subcommand `VolumeRecord.lastCopiesSubcommand`. The runner terminates it when the shutdown can't wait any
+    /// longer.
     package static func run() -> Never {
         let paths: MeshPaths = .current()
         guard let hosts = DomainHosts.ofVolumes(paths), let view = try? hosts.volumeView(),
@@ -19,7 +20,7 @@ package enum LastCopies {
             AgentLog.write("skipping the final volume copies: the other hosts are unreachable")
             exit(1)
         }
-        // A large volume must not use up the time of the others.
+        // Copy the groups in parallel, so that a large volume doesn't use up the time available for the other volumes.
         let children: [pid_t?] = groups.map { group in
             ChildProcess.fork(parentDeathSignal: SIGKILL) { renew(group, view, paths) ? 0 : 1 }
         }
@@ -28,11 +29,12 @@ package enum LastCopies {
     }
 
     private static func renew(_ group: VolumeGroup, _ view: VolumeView, _ paths: MeshPaths) -> Bool {
-        // A holder that is shutting down too is no candidate for new copies, but still takes the changes.
+        // Include every reachable host that has a copy. A host that is also shutting down gets no new copies, but still accepts
+        // updates.
         let holders: [String] = view.hosts.filter(\.isAlive).map(\.hostStatus).filter {
             $0.host != group.home && !$0.details.copies(of: group.volumes).isEmpty
         }.map(\.host)
-        // If a holder fails, for example with a full disk, the next host gets a copy in its place.
+        // If a host with a copy fails, for example because its disk is full, send a copy to the next candidate instead.
         let targets: [String] = holders + group.candidates(among: view.hosts).filter { !holders.contains($0) }
         let wanted: Int = max(1, holders.count)
         var sender: CopySender?

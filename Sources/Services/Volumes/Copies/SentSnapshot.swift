@@ -1,4 +1,4 @@
-// The last snapshot that a holder has confirmed. By it a former home can tell which of its volumes have no later writes.
+// The last snapshot that a copy's host has acknowledged. A former home host uses it to find the volumes that have no later writes.
 
 import Identity
 import Placement
@@ -11,7 +11,8 @@ struct SentSnapshot {
 
     private static func file(for host: String, in directory: String) -> String { "\(directory)/sent-\(host)" }
 
-    /// A lost or outdated file only means that more volumes are set aside.
+    /// Saves this snapshot's digest and lineages. Errors are ignored, because a lost or outdated file only causes more volumes to
+    /// be set aside.
     func store(for host: String, in store: SnapshotStore) {
         try? FileBytes.replace(
             SentSnapshot.file(for: host, in: store.directory),
@@ -20,7 +21,7 @@ struct SentSnapshot {
 }
 
 extension SentSnapshot {
-    /// Nil unless the snapshot in the directory is the one that the host has confirmed.
+    /// Returns nil unless the snapshot in `directory` is the same that `host` acknowledged.
     init?(to host: String, in directory: String) {
         guard let bytes = FileBytes.read(SentSnapshot.file(for: host, in: directory)),
             let fields = try? CBORFields(array: CBOR(canonical: bytes)), let digest = try? fields.bytes(0),

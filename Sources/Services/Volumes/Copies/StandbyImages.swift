@@ -1,5 +1,5 @@
-// A copy of the data is worth nothing without the programs, and an image that was built or imported may lie on the lost host
-// alone. So a host that keeps a copy fetches the images of that namespace beforehand.
+// Prefetches a namespace's images on each host that stores a copy of its volumes. The copy is useless without them, and an image
+// that was built or imported may exist only on the lost host.
 
 import ConfigFiles
 import Glibc
@@ -22,7 +22,7 @@ package enum StandbyImages {
         Set(copies.flatMap(\.volumes).map { String($0.prefix { $0 != "/" }) })
     }
 
-    /// The spec's images that this host lacks.
+    /// Returns the spec's images that this host lacks.
     static func missing(for spec: WorkloadSpec, _ paths: MeshPaths) -> [ImageName] {
         let compiled = try? ConfigurationCompiler.compile(spec.configuration, file: spec.source)
         let store = ImageStore(paths: paths)

@@ -1,14 +1,14 @@
-// Finds the user's edits in a bind's directory that the service doesn't use, and sends them to the volume's home.
+// Finds the user's edits to a bind mount's directory that the service doesn't use directly, and sends them to the volume's home host.
 //
 // Theory of operation
 //
-//   A `FileListing` records the directory as it was when the data left it, or at the last delivery. Each difference from that
-//   record is an edit. A directory without a record is compared with the home's files instead: nothing is removed, and each file
-//   that differs is a conflict, which only the user can decide.
+//   A `FileListing` records the directory as it was when the data moved away, or at the last delivery. Each difference
+//   from that listing is an edit. A directory without a listing is compared with the home host's files instead: nothing is
+//   removed, and each differing file is a conflict that only the user can resolve.
 //
-//   The other files are compared with the home's too, because a restore, a failover or another checkout may have changed them
-//   there. A file that has gone back to a version from before its delivery is a conflict. Other differences are only reported,
-//   since they are usually the service's own writes.
+//   Unedited files are compared with the home host's too, because a restore, a failover or another checkout may have
+//   changed them there. A file that has reverted to a version from before its delivery is a conflict. Other differences
+//   are only reported, because they are usually the service's own writes.
 
 import AgentLogic
 import HostClient
@@ -22,7 +22,7 @@ import Workloads
 package struct BindEdits {
     private let bind: MovedBind
     private let paths: MeshPaths
-    /// Nil if there is nothing to compare.
+    /// The baseline listing of the directory, or nil if there is nothing to compare.
     private var listing: FileListing?
     private var current: [String: FileState] = [:]
     private var isCheckout: Bool = false
@@ -52,9 +52,9 @@ package struct BindEdits {
 
     private var isHome: Bool { bind.home.isEmpty || bind.home == ImageHost.ownName(paths) }
 
-    /// Changes nothing, here or on the home.
+    /// Reports the pending edits and conflicts, without changing anything locally or on the home host.
     ///
-    /// - Parameter chosen: files that count as edits even if the user hasn't changed them.
+    /// - Parameter chosen: files to treat as edited even if the user hasn't changed them.
     package func preview(with chosen: [String] = []) -> MovedBind.Edits {
         var result = MovedBind.Edits()
         result.isTooLarge = isTooLarge
@@ -83,7 +83,7 @@ package struct BindEdits {
         try record(all)
     }
 
-    /// Delivers the edits, and decides each conflict for the user's file. Edits of databases stay pending.
+    /// Delivers the edits, and resolves each conflict in favor of the user's file. Edits to database files stay pending.
     package func overwrite(with chosen: [String] = []) throws {
         guard let listing, case var edits = FileEdits(from: listing, to: current) else { return }
         _ = try compare(addingTo: &edits, chosen: chosen)
@@ -101,7 +101,7 @@ package struct BindEdits {
         try record(all.filter { !databases.contains($0.path) })
     }
 
-    /// Keeps the service's version of each file that is blocked, or that differs without an edit.
+    /// Resolves in favor of the service each file whose edit is blocked, or that differs without having been edited.
     ///
     /// - Returns: the paths of these files.
     package func discardBlocked() throws -> [String] {
@@ -110,16 +110,16 @@ package struct BindEdits {
         let all: [FileEdits.Edit] = edits.edits + FileEdits(comparing: differing, in: current).edits
         let review: EditReview = try review(&edits)
         let blocked = Set(review.conflicts + review.databases + review.openFiles + differing)
-        // The first decision creates the record, which also needs the files that the home already has.
+        // The first resolution creates the listing, so it must also record the files that the home host already has.
         try record(all.filter { isFirst || blocked.contains($0.path) }, discarding: blocked)
         return blocked.sorted()
     }
 
-    // MARK: Steps
+    // MARK: Comparing and sending edits
 
-    /// Compares the files without an edit with the home's, and adds the reverted and the chosen files to the edits.
+    /// Compares the unedited files with the home host's, and adds the reverted files and the `chosen` files to `edits`.
     ///
-    /// - Returns: the reverted files, and the other files that differ. The outdated files of databases are in neither list.
+    /// - Returns: the reverted files, and the other files that differ. Outdated database files are in neither list.
     private func compare(addingTo edits: inout FileEdits, chosen: [String]) throws -> (
         reverted: [String], differing: [String]
     ) {
@@ -147,7 +147,8 @@ package struct BindEdits {
         try refuseIfBlocked(try send(edits))
     }
 
-    /// Asks the home about the edits. Without a record of the directory, the files that the home already has are dropped.
+    /// Sends the edits to the home host as a dry run. If the directory has no listing yet, drops the edits that the home host
+    /// already has.
     private func review(_ edits: inout FileEdits) throws -> EditReview {
         guard !edits.edits.isEmpty else { return EditReview() }
         var review: EditReview = try send(edits)
@@ -159,7 +160,7 @@ package struct BindEdits {
         guard isFirst else { return review }
         let unchanged = Set(review.unchanged)
         edits.edits.removeAll { unchanged.contains($0.path) }
-        // A file that the home lacks may be one that the service has deleted.
+        // Treat even a file that the home host lacks as a conflict, because the service may have deleted it.
         let others = Set(review.databases + review.openFiles)
         let conflicts = Set(review.conflicts)
         review.conflicts = edits.edits.filter {
@@ -229,7 +230,7 @@ package struct BindEdits {
         if isHome {
             answer = try EditWriter.run(edits.encoded(), on: ManagedVolume(bind.volume, in: paths), paths)
         } else {
-            // A link to a lost host fails only after more than a minute.
+            // Check the host's status first, because connecting to a lost host takes more than a minute to fail.
             guard try DomainHosts.ofVolumes(paths).map({ try HostDuty.isAlive(bind.home, $0) }) != false
             else {
                 throw CommandError("\(bind.home) is not responding", fix: "see mesh ps")

@@ -1,4 +1,4 @@
-// Recognizes the files that belong to a database. Replacing one of them loses the database's writes, even while it is stopped.
+// Recognizes the files that belong to a database. Replacing such a file loses the database's writes, even while it is stopped.
 
 import Glibc
 import HostSupport
@@ -11,20 +11,20 @@ struct DatabaseFiles {
         (0, Array("H:2,".utf8)), (16, [0xED, 0xDA, 0x0C, 0xED]), (16, [0xDE, 0xC0, 0xEF, 0xBE]),
         (12, [0x62, 0x31, 0x05, 0x00]), (12, [0x61, 0x15, 0x06, 0x00]),
     ]
-    /// The endings of the logs that lie beside a database in a single file.
+    /// The suffixes of the log files that accompany a single-file database.
     private static let logEndings: [String] = ["-wal", "-shm", "-journal", ".wal"]
     private static let endings: [String] = [
         ".sqlite", ".sqlite3", ".duckdb", ".rdb", ".aof", ".aof.manifest", ".ibd", ".frm", ".myd", ".myi",
         ".wt",
         ".ldb", ".sst", ".mdb", ".bolt",
     ]
-    /// Zone files and other text files have these endings too, so only binary files count.
+    /// Suffixes that indicate a database only in a binary file, because DNS zone files and other text files use them too.
     private static let ambiguousEndings: [String] = [".db", ".db3"]
-    /// These files mark the directories of PostgreSQL, MySQL, MariaDB, MongoDB, LMDB, etcd and Prometheus.
+    /// The files that identify the data directories of PostgreSQL, MySQL, MariaDB, MongoDB, LMDB, etcd and Prometheus.
     private static let markers: [String] = [
         "PG_VERSION", "ibdata1", "aria_log_control", "WiredTiger", "data.mdb", "member/wal", "chunks_head",
     ]
-    /// The text files that a database writes into its own directory.
+    /// The name prefixes of the text files that databases write into their data directories.
     private static let textPrefixes: [String] = [
         "PG_VERSION", "backup_label", "tablespace_map", "CURRENT", "MANIFEST-", "WiredTiger", "db.opt",
         "meta.json", "postmaster.",
@@ -36,7 +36,7 @@ struct DatabaseFiles {
     ]
 
     private let root: FilePlace
-    /// Whether each directory that has been examined is a database's, by its relative path.
+    /// A cache of whether each examined directory belongs to a database, keyed by relative path.
     private var directories: [String: Bool] = [:]
 
     init(in root: FilePlace) { self.root = root }
@@ -60,7 +60,8 @@ struct DatabaseFiles {
         if DatabaseFiles.textPrefixes.contains(where: name.hasPrefix) { return true }
         if DatabaseFiles.configEndings.contains(where: name.hasSuffix) { return false }
         if let head { return head.isEmpty || head.contains(0) }
-        // A database needs its empty directories, and may take a new file for a log or a table.
+        // Protect existing directories, because a database needs its empty ones, and new files that it could mistake for a log or
+        // a table.
         return exists(path) || depth < parts.count - 1 || name.first?.isNumber == true
     }
 

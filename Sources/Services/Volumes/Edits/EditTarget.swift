@@ -1,4 +1,4 @@
-// Finds the host and the service that get the edits of a bind.
+// Finds the host and the service that receive the user's edits to a bind mount.
 
 import AgentLogic
 import HostClient
@@ -9,10 +9,10 @@ import Workloads
 
 package struct EditTarget {
     private let volume: String
-    /// Empty on a standalone host.
+    /// The volume's home host, or an empty string on a standalone host.
     package let home: String
     private let workload: WorkloadName
-    /// Nil if no service has the bind: after `mesh down`, or a restore before the first apply.
+    /// The service's mount, or nil if no service has it, as after `mesh down` or after a restore before the first apply.
     package let mount: Mount?
 
     package init(_ volume: String, _ paths: MeshPaths) throws {

@@ -1,4 +1,4 @@
-// The home's part: writes a user's edits into a volume, with the ids of its image, while the service may be running.
+// Writes a user's edits into a volume on its home host, using the image's user ids. The service may be running meanwhile.
 
 import Glibc
 import HostClient
@@ -13,10 +13,10 @@ package struct EditWriter {
     private let root: FilePlace
     /// The directory that keeps the former versions of replaced and removed files.
     private let aside: String
-    /// The paths whose programs wouldn't see another file of that name.
+    /// The paths that are mount points in running programs, which wouldn't see a replacement file of the same name.
     private let mounts: Set<String>
 
-    /// - Returns: an encoded `EditReview`.
+    /// Applies the encoded `FileEdits` to `volume` in a worker process, and returns the encoded `EditReview`.
     package static func run(_ bytes: [UInt8], on volume: ManagedVolume, _ paths: MeshPaths) throws -> [UInt8]
     {
         let records = LineageRecords(paths: paths)
@@ -40,7 +40,7 @@ package struct EditWriter {
         }
     }
 
-    /// The process that `SnapshotWorker` starts.
+    /// The entry point of the worker process that `SnapshotWorker` starts to apply edits.
     static func serve(_ directory: String, aside: String) throws {
         let stream = FramedStream(descriptor: STDIN_FILENO)
         let answer: HostMessage
@@ -70,7 +70,7 @@ package struct EditWriter {
         let removed = Set(edits.edits.filter { $0.after == nil }.map(\.path))
         for edit in edits.edits {
             guard let place = root.below(edit.path) else {
-                // The service has removed or replaced a directory above the file.
+                // The path doesn't resolve, as when the service has removed or replaced one of the file's parent directories.
                 let parent = String(edit.path[..<(edit.path.lastIndex(of: "/") ?? edit.path.startIndex)])
                 guard edit.after != nil else { continue }
                 if databases.contains(edit.path) {
@@ -99,7 +99,8 @@ package struct EditWriter {
         return review
     }
 
-    /// A mounted file can be overwritten in place, but no mounted path can be removed or replaced.
+    /// Returns whether the edit would change an open file, or remove a mount point or change its type. A mounted file may be
+    /// overwritten in place.
     private static func isInUse(
         _ edit: FileEdits.Edit, _ current: FileState?, at place: FilePlace, _ files: FilesInUse
     ) -> Bool {
@@ -109,7 +110,7 @@ package struct EditWriter {
         return current?.kind == .file && place.inode.map { files.inodes?.contains($0) ?? true } == true
     }
 
-    /// Whether a directory keeps an entry after these removals, so that no file can take its place.
+    /// Returns whether the directory still has entries after the `removed` paths are deleted, so that a file can't replace it.
     private static func hasEntries(_ place: FilePlace, at path: String, besides removed: Set<String>) -> Bool
     {
         guard let directory = place.parent.child(place.name),
@@ -135,7 +136,7 @@ package struct EditWriter {
         let current: FileState? = edit.currentState(at: place)
         if let current, current.kind != edit.after?.kind {
             guard !edit.path.isEmpty else { return }
-            // A directory in which the service has files of its own stays.
+            // Ignore a failure, so that a directory that still contains the service's files is left in place.
             if current.kind == .directory {
                 unlinkat(parent, name, AT_REMOVEDIR)
             } else {
@@ -158,7 +159,9 @@ package struct EditWriter {
         try check(fsync(parent))
     }
 
-    /// - Parameter isMounted: whether the file is overwritten in place.
+    /// Writes a file or symbolic link, normally through a temporary file.
+    ///
+    /// - Parameter isMounted: whether the file is a mount point, and so is overwritten in place.
     private func replace(
         _ place: FilePlace, with content: [UInt8], _ state: FileState, isMounted: Bool,
         _ check: (Int32) throws -> Void
@@ -166,7 +169,7 @@ package struct EditWriter {
         let parent: Int32 = place.parent.descriptor
         let draft: String = isMounted ? place.name : ".mesh-edit"
         if !isMounted { unlinkat(parent, draft, 0) }
-        // A failed write must not leave its draft among the service's files.
+        // Remove the temporary file, so that a failed write leaves nothing among the service's files.
         defer { if !isMounted { unlinkat(parent, draft, 0) } }
         if state.kind == .link {
             try check(symlinkat(content.terminated, parent, draft))
@@ -204,7 +207,8 @@ package struct EditWriter {
         return -1
     }
 
-    /// Keeps a file's present version. A hard link also gets the writes of a program that has opened the file since the review.
+    /// Preserves a file's current version. Prefers a hard link, which also captures the writes of a program that opened the file
+    /// after the review.
     private func setAside(_ path: String, _ place: FilePlace, _ state: FileState) throws {
         var target: String = FilePath.directory(of: aside)
         for name in aside.split(separator: "/").suffix(1) + path.split(separator: "/") {
@@ -213,7 +217,7 @@ package struct EditWriter {
             else { throw DiskSpace.failure(target) }
             target += "/" + name
         }
-        // A mounted file is overwritten in place, and a user's directory may lie on another disk.
+        // Copy the file if it will be overwritten in place, or if linking fails because a user's directory is on another disk.
         if mounts.contains(path) || linkat(place.parent.descriptor, place.name, AT_FDCWD, target, 0) != 0 {
             try copy(place, state, to: target)
         }
@@ -238,11 +242,11 @@ package struct EditWriter {
 }
 
 extension FileEdits.Edit {
-    /// The state of the home's file. The file is hashed if the user's versions are, so that they can be compared.
+    /// Returns the state of the home host's file. The file is hashed if the user's versions are, so that they can be compared.
     fileprivate func currentState(at place: FilePlace) -> FileState? {
         let hashed: [Int] = [before, after].compactMap { $0 }.filter { !$0.hash.isEmpty }.map(\.size)
         let limit: Int = max(FileState.hashedBytesMaximum, min(hashed.max() ?? 0, Limits.editedBytesMaximum))
-        // A comparison of a whole directory reads only the files whose size or time differs.
+        // When comparing unedited files, pass the known state, so that only files whose size or time differs are read.
         return FileState(place.name, in: place.parent, known: before == after ? after : nil, upTo: limit)
     }
 }

@@ -1,31 +1,31 @@
-// The user's changes to a bind's directory, as they travel to the volume's home, and the rule for conflicts. Pure.
+// The user's changes to a bind mount's directory, as sent to the volume's home host, and the rule that detects conflicts.
 
 import Primitives
 
 struct FileEdits: Equatable {
     struct Edit: Equatable {
         let path: String
-        /// Nil for a new file, and if `isKnown` is false.
+        /// The file's state before the edit. Nil for a new file, or if `isKnown` is false.
         let before: FileState?
-        /// Nil for a file that was removed.
+        /// The file's state after the edit, or nil if the file was removed.
         let after: FileState?
-        /// Whether the state at the data's departure is known.
+        /// Whether the file's state at the time the data moved away from the directory is known.
         var isKnown: Bool = true
         var content: [UInt8] = []
     }
 
-    /// More removals than these are a cleanup of the unused directory, and don't reach the data.
+    /// The maximum number of removed files. More are treated as a cleanup of the unused directory, and aren't applied to the volume.
     private static let removalsMaximum: Int = 20
 
-    /// The removals come first, and each directory before its new files.
+    /// The edits in order of application: removals first, and each directory before its new files.
     var edits: [Edit] = []
     /// See `FileListing.usedAt`.
     var usedAt: Int = 0
-    /// Whether the home only looks for conflicts.
+    /// Whether this is a dry run, in which the home host only checks for conflicts.
     var isTrial: Bool = true
     /// Whether the sender reads all fields of an `EditReview`. Earlier releases read only the conflicts.
     var readsReview: Bool = true
-    /// The home adds these for its worker.
+    /// The volume's open and mounted files. The home host fills this in before it passes the edits to its worker process.
     var filesInUse = FilesInUse()
     private(set) var isCleared: Bool = false
 
@@ -49,12 +49,12 @@ struct FileEdits: Equatable {
         }
     }
 
-    /// A trial that reports each of these files as blocked if the home has another version.
+    /// Creates a dry run that reports each of `paths` as blocked if the home host has a different version.
     init(comparing paths: [String], in current: [String: FileState]) {
         edits = paths.sorted().map { Edit(path: $0, before: current[$0], after: current[$0]) }
     }
 
-    /// Whether the service has changed the file too, and in another way.
+    /// Returns whether the service has also changed the edited file, and in a different way.
     func isConflict(_ edit: Edit, with current: FileState?) -> Bool {
         guard let current else { return edit.before != nil && edit.after != nil }
         if [edit.before, edit.after].contains(where: { $0?.hasContent(of: current) == true }) {
@@ -95,7 +95,7 @@ struct FileEdits: Equatable {
     }
 }
 
-/// The home's answer to `FileEdits`. If any edit is blocked, nothing was written.
+/// The home host's response to `FileEdits`. If any edit is blocked, nothing was written.
 struct EditReview: Equatable {
     /// The files that the service has changed too.
     var conflicts: [String] = []
@@ -103,9 +103,9 @@ struct EditReview: Equatable {
     var openFiles: [String] = []
     /// The files that already have the edited content.
     var unchanged: [String] = []
-    /// The modification times of the home's files among the conflicts and the open files.
+    /// The modification times, on the home host, of the files in `conflicts` and `openFiles`.
     var times: [String: Int] = [:]
-    /// False for the answer of an earlier release, which has only the conflicts.
+    /// False if the response came from an earlier release, which reports only the conflicts.
     private(set) var isComplete: Bool = true
 
     var isBlocked: Bool { !(conflicts.isEmpty && databases.isEmpty && openFiles.isEmpty) }

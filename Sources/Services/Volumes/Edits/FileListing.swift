@@ -1,4 +1,4 @@
-// The files of a bind's directory at the time when its data left. Any later difference is an edit of the user's.
+// A listing of a bind mount's directory, taken when its data moved away. Any later difference is an edit by the user.
 
 import AgentLogic
 import Glibc
@@ -18,9 +18,9 @@ struct FileListing: Equatable {
     var directory: String
     /// The marker ID that identifies the directory after a rename, or nil if the directory has no marker.
     var markerID: UInt64?
-    /// No later than the time when a program last used the directory, in nanoseconds since 1970.
+    /// A lower bound for the time when a program last used the directory, in nanoseconds since 1970.
     var usedAt: Int
-    /// By their relative paths. Nil for a directory with too many files to be compared.
+    /// The files' states by relative path, or nil if the directory has too many files to compare.
     var entries: [String: FileState]?
     /// Files that were edited before the listing was made, and whose earlier state is unknown.
     var edited: Set<String> = []
@@ -33,7 +33,8 @@ struct FileListing: Equatable {
         "\(paths.originsDirectory)/\(volume)"
     }
 
-    /// The listing of a directory that never held the volume's data is a hidden file beside that of its origin.
+    /// Returns the path of the listing of a directory that never held the volume's data. It is a hidden file next to the original
+    /// directory's listing.
     private static func file(for volume: String, checkout directory: String, _ paths: MeshPaths) -> String {
         let hash: String = BLAKE2b.hash(Array("\(volume):\(directory)".utf8), count: 16).hex
         return "\(FilePath.directory(of: file(for: volume, paths)))/\(checkoutPrefix)\(hash)"
@@ -51,7 +52,7 @@ struct FileListing: Equatable {
         read(file(for: bind.volume, checkout: bind.directory, paths))
     }
 
-    /// The listings of all volumes, by their names.
+    /// Returns the stored listings of all volumes, with the volumes' names.
     static func all(_ paths: MeshPaths) -> [(volume: String, listing: FileListing)] {
         FileBytes.names(in: paths.originsDirectory).flatMap { namespace in
             FileBytes.names(in: file(for: namespace, paths)).filter { !$0.hasPrefix(".") }.map {
@@ -64,7 +65,7 @@ struct FileListing: Equatable {
         if unlink(file(for: volume, paths)) == 0 { _ = Durable.syncName(file(for: volume, paths)) }
     }
 
-    /// Ignores errors, because the listing of an origin can be rebuilt.
+    /// Saves the listing of the volume's original directory. Errors are ignored, because this listing can be rebuilt.
     func keep(for volume: String, _ paths: MeshPaths) { try? write(for: volume, isCheckout: false, paths) }
 
     func write(for volume: String, isCheckout: Bool, _ paths: MeshPaths) throws {
@@ -73,7 +74,8 @@ struct FileListing: Equatable {
             ? FileListing.file(for: volume, checkout: directory, paths) : FileListing.file(for: volume, paths)
         let parent: String = FilePath.directory(of: file)
         try PrivateDirectory.make(parent, in: paths)
-        // Deployment tools make a new checkout for each release, and remove the old ones.
+        // Delete the listings of checkouts that no longer exist, because deployment tools create a checkout per release and
+        // remove old ones.
         for name in FileBytes.names(in: parent)
         where isCheckout && FileStatus(file) == nil && name.hasPrefix(FileListing.checkoutPrefix) {
             guard let other = FileListing.read("\(parent)/\(name)"), FileStatus(other.directory) == nil else {
@@ -105,7 +107,7 @@ extension FileListing {
         discarded = Set((try? fields.texts(6)) ?? [])
     }
 
-    /// The stored listing, or one that is made now. Nil if the directory isn't known to have held the volume.
+    /// Loads the stored listing, or creates a listing now. Returns nil if the directory isn't known to have held the volume.
     init?(of bind: MovedBind, _ paths: MeshPaths) {
         let id: UInt64? = MarkerAttribute.marker(of: bind.directory)?.id
         if let stored = FileListing.stored(for: bind.volume, paths) {
@@ -122,7 +124,8 @@ extension FileListing {
             (entries ?? [:]).filter { $0.value.kind != .directory && $0.value.modified > leftAt }.keys)
     }
 
-    /// The bounds of the time when a program last wrote to the directory. Taking such a write for an edit would damage the data.
+    /// Returns bounds on the time when a program last wrote to the directory. Mistaking such a write for a user's edit would
+    /// damage the data.
     private static func lastUse(of bind: MovedBind, _ paths: MeshPaths) -> (earliest: Int, latest: Int)? {
         let second: Int = 1_000_000_000
         func nanoseconds(_ path: String) -> Int? {
@@ -130,7 +133,7 @@ extension FileListing {
             return lstat(path, &status) == 0 ? status.st_ctim.tv_sec * second + status.st_ctim.tv_nsec : nil
         }
         guard ManagedVolume(bind.volume, in: paths).linkTarget == bind.directory else {
-            // Earlier releases have only set the link aside.
+            // Use the time at which the volume's link was set aside, because earlier releases recorded nothing else.
             let links: [ManagedVolume] = ManagedVolume.all(in: paths).filter {
                 $0.title.hasPrefix(bind.volume + "@") && $0.linkTarget == bind.directory
             }
@@ -141,13 +144,13 @@ extension FileListing {
             let own = view.status(of: view.list.host), let noted = own.details.volumeTimes[bind.volume]
         else { return nil }
         let used: Int = Int(clamping: noted) * second
-        // A program that ended with its host has no recorded end, but it ended before the runner started again.
+        // A program that died with its host has no recorded exit time, but it must have exited before the runner restarted.
         return (used, max(used + second, Int(clamping: own.begun) * 1_000_000))
     }
 }
 
 extension MovedBind {
-    /// Lists the user's directories that hold a group's data, once its programs have ended for a move.
+    /// Saves a listing of each user directory that holds the group's data. Called for a move, after the group's programs have exited.
     package static func noteDeparture(of group: VolumeGroup, _ paths: MeshPaths) {
         for bind in all(of: group, paths)
         where ManagedVolume(bind.volume, in: paths).linkTarget == bind.directory {
@@ -160,7 +163,7 @@ extension MovedBind {
         }
     }
 
-    /// The group's binds that began on this host.
+    /// Returns the group's bind mounts that originated on this host.
     static func all(of group: VolumeGroup, _ paths: MeshPaths) -> [MovedBind] {
         let own: String? = ImageHost.ownName(paths)
         var binds: [String: MovedBind] = [:]
@@ -177,7 +180,7 @@ extension MovedBind {
 }
 
 extension DirectoryMark {
-    /// The marks of a path and of the directories above it.
+    /// Returns the volume markers of `path` and of its parent directories.
     package static func all(of path: String, _ paths: MeshPaths) -> [DirectoryMark] {
         var marks: [DirectoryMark] = []
         var directory: String = FilePath.resolved(path)
@@ -185,7 +188,7 @@ extension DirectoryMark {
         while directory.count > 1 {
             defer { directory = FilePath.directory(of: directory) }
             let marker: VolumeMarker? = MarkerAttribute.marker(of: directory)
-            // A single file has no marker, so only its path tells.
+            // A single file has no marker, so it is identified by its path alone.
             guard marker != nil || FileStatus(directory)?.isDirectory == false else { continue }
             listings = listings ?? FileListing.all(paths)
             let former: String? = listings?.first { _, listing in

@@ -1,4 +1,4 @@
-// A file as far as it is needed to tell whether somebody has changed it.
+// The metadata and hash of a file, as needed to detect whether it has changed.
 
 import AgentLogic
 import Glibc
@@ -10,15 +10,15 @@ import SystemIO
 struct FileState: Equatable {
     enum Kind: UInt64 { case file, link, directory }
 
-    /// Larger files are usually compared by their sizes and times.
+    /// The size of the largest file that is hashed by default. Larger files are compared by size and modification time.
     static let hashedBytesMaximum: Int = 1 << 20
 
     let kind: Kind
     let permissions: UInt32
     let size: Int
-    /// In nanoseconds since 1970.
+    /// The modification time, in nanoseconds since 1970.
     let modified: Int
-    /// Empty for a large or unreadable file.
+    /// The content's hash, which is empty for a large or unreadable file.
     var hash: [UInt8] = []
 
     func hasContent(of other: FileState) -> Bool {
@@ -45,10 +45,10 @@ extension FileState {
             hash: fields.bytes(4))
     }
 
-    /// Nil for a missing entry, and for sockets, pipes and devices.
+    /// Reads the state of a directory entry. Returns nil if it is missing, or is a socket, pipe or device.
     ///
     /// - Parameters:
-    ///   - known: an earlier state, whose hash holds if the size and the time are the same.
+    ///   - known: an earlier state, whose hash is reused if the size and modification time are unchanged.
     ///   - limit: the size of the largest file that is hashed.
     init?(
         _ name: String, in parent: CopiedFile, known: FileState? = nil, hashes: Bool = true,
@@ -79,9 +79,10 @@ extension FileState {
         return count < 0 ? nil : target[..<count].map { UInt8(truncatingIfNeeded: $0) }
     }
 
-    /// All entries by their relative paths; a single file has the empty path. Nil if there are too many.
+    /// Returns the state of each entry under `path` by relative path, or nil if there are too many. If `path` is a file, its key
+    /// is empty.
     ///
-    /// - Parameter isCheckout: whether large files are hashed too, since their times differ from those of the home's files.
+    /// - Parameter isCheckout: whether to hash large files too, because a checkout's modification times differ from the home host's.
     static func all(in path: String, known: [String: FileState], isCheckout: Bool = false) -> [String:
         FileState]?
     {
@@ -95,14 +96,15 @@ extension FileState {
         guard top.kind == .directory else { return ["": top] }
         var (entries, hashed): ([String: FileState], Int) = ([:], 0)
         func visit(_ directory: CopiedFile?, _ prefix: String) {
-            // The files in a directory that the user can't read aren't the user's edits.
+            // Keep the known states for an unreadable directory, so that its files aren't mistaken for edits by the user.
             guard let directory, let names = try? SnapshotScan.names(in: directory.descriptor) else {
                 return entries.merge(known.filter { $0.key.hasPrefix(prefix) }) { $1 }
             }
             for case let name? in names.lazy.map({ String(validating: $0, as: UTF8.self) })
             where entries.count <= MovedBind.Edits.filesMaximum {
                 let hashes: Bool = hashed < Limits.editedBytesMaximum
-                // Archives with fixed times can change a small file without changing its size or time.
+                // Rehash small files, because unpacking an archive with fixed timestamps can change a file without changing its
+                // size or time.
                 let former: FileState? = known[prefix + name].flatMap {
                     hashes && $0.size <= hashedBytesMaximum ? nil : $0
                 }
@@ -119,7 +121,8 @@ extension FileState {
     }
 }
 
-/// A name in an open directory. No link below the root is followed, since a workload can make links there.
+/// A file's location, as an open parent directory and a name. Links below the root are never followed, because a workload can
+/// create them.
 struct FilePlace {
     let parent: CopiedFile
     let name: String
@@ -140,7 +143,7 @@ struct FilePlace {
             ? UInt64(status.st_ino) : nil
     }
 
-    /// Nil if a directory on the way is missing, or the path could leave the root.
+    /// Resolves a relative path below this location. Returns nil if a parent directory is missing, or the path could escape the root.
     func below(_ path: String) -> FilePlace? {
         var place: FilePlace = self
         for name in path.split(separator: "/") {
@@ -155,6 +158,6 @@ struct FilePlace {
 }
 
 extension Limits {
-    /// The edits of one bind that one command delivers.
+    /// The maximum total size of the edits that one command delivers for one bind mount.
     static let editedBytesMaximum: Int = 64 << 20
 }

@@ -1,4 +1,4 @@
-// The files of a volume that its running services have open for writing, have mapped, or have mounted by themselves.
+// The files of a volume that its running services have open for writing, memory-mapped, or individually mounted.
 
 import Glibc
 import HostSupport
@@ -6,9 +6,9 @@ import SystemIO
 import Workloads
 
 struct FilesInUse: Equatable {
-    /// The files that are open for writing or mapped; nil if the kernel doesn't report them.
+    /// The inodes of the files that are open for writing or mapped, or nil if the kernel doesn't report them.
     var inodes: Set<UInt64>? = []
-    /// The relative paths of the files and directories that are mounted. A mount keeps its inode if the path gets another.
+    /// The relative paths of the mounted files and directories. A mount keeps the old inode if the path is replaced.
     var mounts: Set<String> = []
 }
 
@@ -25,7 +25,7 @@ extension FilesInUse {
         let devices = Set(
             (above.filter { $0.point.count == depth } + table.filter { $0.point.isWithin(path: directory) })
                 .map(\.device))
-        // The source of a mount is a path from the top of its file system.
+        // Compute the volume's path from its file system's root, because that is how `mountinfo` reports a mount's source.
         let top: [Substring] =
             (holder?.root ?? "").split(separator: "/") + directory.dropFirst(depth).split(separator: "/")
         for process in processes {
@@ -41,7 +41,7 @@ extension FilesInUse {
         }
     }
 
-    /// Reads lines of the form `7f…-7f… rw-s 00000000 fe:00 1234 /path`.
+    /// Returns the inodes on `devices` that appear in `/proc/PID/maps`, whose lines look like `7f…-7f… rw-s 00000000 fe:00 1234 /path`.
     static func mapped(in maps: [UInt8], on devices: Set<String>) -> [UInt64] {
         maps.split(separator: UInt8(ascii: "\n")).compactMap { line in
             let fields: [String] = line.split(separator: UInt8(ascii: " "), maxSplits: 5).map {

@@ -1,4 +1,5 @@
-// `git checkout` removes and creates a directory whose files are all renamed, and the new directory has no marker.
+// Detects directories that `git checkout` recreated, which it does if all their files are renamed. The new directory has no
+// volume marker.
 
 import HostSupport
 import SystemIO
@@ -7,7 +8,7 @@ enum GitCheckout {
     /// Whether a directory holds only files that git tracks, and more than a placeholder such as `.gitkeep`.
     static func hasMade(_ directory: String) -> Bool {
         guard FileBytes.names(in: directory).contains(where: { !$0.hasPrefix(".") }) else { return false }
-        // The repository is looked for above the directory, where the service can't have written its configuration.
+        // Run git from the parent directory, so that it can't use a repository configuration that the service has written.
         func list(_ options: [String]) -> [UInt8]? {
             let run: ToolRun? = try? ToolRun.run(
                 [

@@ -1,4 +1,4 @@
-// Moves workloads off their home, and words the refusals of `HomeChoice`.
+// Moves workloads off their home host, and formats the errors of `HomeChoice`.
 
 import AgentLogic
 import HostClient

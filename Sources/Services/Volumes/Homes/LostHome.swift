@@ -1,5 +1,5 @@
-// `mesh hosts drain HOST --off` and `mesh hosts remove HOST`: starts that host's exclusive workloads elsewhere, if their data is
-// there or the operator accepts its loss.
+// Implements `mesh hosts drain HOST --off` and `mesh hosts remove HOST`. Starts the lost host's exclusive (run at most once)
+// workloads on other hosts, if those have the data or the operator accepts its loss.
 
 import AgentLogic
 import Glibc
@@ -13,16 +13,18 @@ import SystemIO
 import Workloads
 
 package struct LostHome {
-    /// The time that services have to start on other hosts, which may have to pull their images.
+    /// The time allowed for services to start on other hosts, which may have to pull their images.
     private static let startSeconds: Int = 300
 
     private let host: String
     private var moves: [Succession] = []
     private let view: VolumeView
 
+    /// Plans where each of the lost host's services restarts.
+    ///
     /// - Parameters:
-    ///   - empty: workloads that begin with new volumes.
-    ///   - accepted: those that begin with an older copy, and how old that may be at most.
+    ///   - empty: the workloads that are to start with empty volumes.
+    ///   - accepted: the workloads that may start from an older copy, each with the maximum age of that copy.
     package init(
         _ host: String, empty: [String], accepted: [(age: String, workload: String)], _ hosts: DomainHosts
     ) throws {
@@ -92,10 +94,10 @@ package struct LostHome {
             + "\(view.copies(of: move.group.volumes, home: move.group.home).wording(of: data)),"
     }
 
-    /// Starts the workloads elsewhere, and records that nothing runs on the host any more, whatever its last status said.
+    /// Starts the workloads elsewhere, and records that the host no longer runs anything, regardless of its last status.
     ///
-    /// - Parameter isConfirmed: whether the operator vouches for that although most hosts don't answer.
-    /// - Returns: a line for each workload that starts, and the errors of all others.
+    /// - Parameter isConfirmed: whether the operator has confirmed that the host is off, although most hosts are unreachable.
+    /// - Returns: a line for each workload that starts, and the errors of the remaining workloads.
     package func giveUp(isConfirmed: Bool, _ hosts: DomainHosts) throws -> (begun: [String], failures: String)
     {
         let all: [DomainHosts.Host] = try hosts.all()
@@ -122,7 +124,7 @@ package struct LostHome {
             fix: "make sure that \(host) is off, and add --yes")
     }
 
-    /// A failed move doesn't block the others.
+    /// Performs the planned failovers, and continues after a failure. Returns a line for each started workload, and the errors.
     private func carryOut(_ hosts: DomainHosts) -> (begun: [String], failures: String) {
         var begun = [String]()
         var failures = ""
@@ -162,8 +164,8 @@ package struct LostHome {
         }
     }
 
-    /// After a manager's removal the other host may take a moment to hear of the new roots and orders, and a
-    /// restart of its agent takes five seconds.
+    /// Requests that `host` turn its copy into live volumes. Retries, because after a manager's removal that host may not yet
+    /// have the new roots and orders, and a restart of its agent takes five seconds.
     static func adopt(
         _ held: VolumeRecord, of group: VolumeGroup, on host: String, _ paths: MeshPaths, tries: Int
     ) throws {
@@ -179,7 +181,7 @@ package struct LostHome {
         }
     }
 
-    /// The services of a host that have to run elsewhere once it is given up. Jobs aren't repeated.
+    /// Returns the services that must run elsewhere once `host` is declared lost. Jobs are excluded, because they aren't rerun.
     package static func services(of host: String, _ hosts: DomainHosts) throws -> [WorkloadName] {
         let claimed = Set((try? HostDuty.claims(of: host, hosts)) ?? [])
         return try hosts.placed().works.filter { work in
@@ -191,7 +193,7 @@ package struct LostHome {
         }.map(\.workload)
     }
 
-    /// Waits until these services have started, apart from those that still have the lost host as their home.
+    /// Waits until the named services have started, except those whose home is still the lost `host`.
     ///
     /// - Returns: a line for each service that no host runs.
     package static func awaitStart(of names: [WorkloadName], besides host: String, _ hosts: DomainHosts)
@@ -220,14 +222,14 @@ package struct LostHome {
 
     /// Starts the services of a host that has just been removed.
     ///
-    /// - Parameter names: its `services` before the removal.
-    /// - Returns: lines about the services that start and those that wait, and whether all of them run.
+    /// - Parameter names: the result of `services` from before the removal.
+    /// - Returns: a report on the started and the waiting services, and whether all services are running.
     package static func afterRemoval(of host: String, services names: [WorkloadName], _ paths: MeshPaths)
         -> (text: String, areRunning: Bool)
     {
         guard let hosts = DomainHosts.running(paths), hosts.key != nil else { return ("", names.isEmpty) }
         do {
-            // Nothing repeats this step later, so it must not be skipped while the store reconnects.
+            // Wait for the store to reconnect instead of skipping this step, because nothing retries it later.
             let deadline: Int = MonotonicTime.awakeMilliseconds() + 10_000
             guard
                 try hosts.runner.wait(deadline: deadline, recheck: 500, until: { try hosts.placed().isHeard })

@@ -2,11 +2,11 @@
 //
 // Theory of operation
 //
-//   Each stop is an order that is marked as a pause. The mark outlives an interrupted command, so a repeated command resumes
-//   those services too, while services that a user has stopped stay stopped.
+//   Each stop is a deployment order flagged as a pause. The flag outlives an interrupted command, so that rerunning the
+//   command resumes those services too, while services that a user has stopped stay stopped.
 //
-//   A move also hands `resumptions` to the home, which places them if the command is killed or cut off. The home discards them
-//   when it answers the last pass, since only then may another home be named.
+//   A move also sends `resumptions` to the home host, which submits them if the command is killed or disconnected. The
+//   home host discards them when it completes the last copy pass, because only then may another home be assigned.
 
 import HostClient
 import HostSupport
@@ -34,7 +34,8 @@ package struct ServicePause {
         time = hosts.nextTime(for: running)
     }
 
-    /// The orders that end the pause. They directly follow its orders in time, so any other change takes precedence.
+    /// The signed orders that end the pause. They are timestamped directly after the pause's orders, so any other change takes
+    /// precedence.
     var resumptions: [[UInt8]] { running.compactMap { hosts.key?.order($0, after: time) } }
 
     package func begin() throws {
@@ -48,14 +49,14 @@ package struct ServicePause {
         }
     }
 
-    /// Starts the services that are still paused. Their orders may name another home by now.
+    /// Starts the services that are still paused. Their orders may specify a different home host by now.
     package func resume() throws {
         var failure: (any Error)?
         for name in names {
             do {
                 let isUnchanged: Bool = try hosts.acceptedOrder(.order(name))?.issuedAt == time
                 try hosts.change([name], at: isUnchanged ? time + .milliseconds(1) : nil) { order in
-                    // The runner of an earlier release doesn't store the mark of a host's own order.
+                    // Also match local orders by content, because the runner of an earlier release doesn't store their pause flag.
                     let isOwn: Bool = hosts.scope == .host && running.contains(order.subject.stopped(false))
                     return order.subject.isStopped && (order.isPause || isOwn)
                         ? order.subject.stopped(false) : nil
@@ -69,12 +70,14 @@ package struct ServicePause {
         if let failure { throw failure }
     }
 
-    /// Reports a service that stays stopped as a notice, because the command fails with another error.
+    /// Resumes the services after the command has failed. A failure to resume is only printed, because the command throws its
+    /// original error.
     package func resumeAfterFailure() {
         do { try resume() } catch { Notices.send(Table.visible("mesh: \(CommandError(error))") + "\n") }
     }
 
-    /// Places the orders that a home has held. The runner verifies each, and refuses those that a later order has replaced.
+    /// Submits the resumption orders that the home host has stored. The runner verifies each, and rejects those superseded by a
+    /// later order.
     package static func resume(by orders: [[UInt8]], _ hosts: DomainHosts) {
         for order in orders { _ = try? hosts.ask(.place(order)) }
     }

@@ -1,6 +1,7 @@
-// `mesh volume accept VOLUME --on HOST`: all services of a `VolumeSplit` go on with that host's data.
+// Implements `mesh volume accept VOLUME --on HOST`, which resolves a `VolumeSplit` (a volume with several home hosts) in favor of
+// that host's data.
 //
-// Their orders get a later epoch, so each other home sets its volume aside, as any former home does.
+// The services' orders get a later epoch, so each other home host sets its volume aside, as any former home does.
 
 import AgentLogic
 import HostClient
@@ -17,7 +18,8 @@ package enum SplitEnd {
         let group: VolumeGroup = try joined(split, hosts)
         try refuse(group, of: split, on: host, hosts)
         try group.rehome(on: host, hosts)
-        // The home may hold its volumes back for a copy of the other half, which the person has just decided against.
+        // The chosen host may block its volumes because of a copy from the other side, which the user has just rejected. Wait to
+        // see whether it does.
         let deadline: Int = MonotonicTime.awakeMilliseconds() + timeoutMilliseconds
         try hosts.runner.wait(deadline: deadline) { () throws(CommandError) in
             let details: HostStatus.Details? = try hosts.volumeView().status(of: host)?.details
@@ -30,7 +32,7 @@ package enum SplitEnd {
         }
     }
 
-    /// All services that volumes tie to the split, whatever their homes are.
+    /// Returns all services that are connected to the split volume through shared volumes, regardless of their home hosts.
     package static func joined(_ split: VolumeSplit, _ hosts: DomainHosts) throws(CommandError) -> VolumeGroup
     {
         var rest: [VolumeGroup] = try hosts.groups()

@@ -1,4 +1,5 @@
-// A person's decisions about a volume that waits, or that gets other content. They act at its home, on whichever manager they are typed.
+// Applies a user's decisions about a blocked volume, or about replacing a volume's content. They take effect on the volume's home
+// host, whichever manager runs the command.
 
 import AgentLogic
 import HostClient
@@ -11,7 +12,7 @@ import SystemIO
 import Workloads
 
 package enum VolumeRecovery {
-    /// Has a host take its directories of a group's volumes as they are.
+    /// Makes `host` accept its directories of the group's volumes in their current state.
     package static func accept(
         _ group: VolumeGroup, _ acceptance: HostMessage.Acceptance, on host: String, _ paths: MeshPaths
     ) throws {
@@ -23,10 +24,10 @@ package enum VolumeRecovery {
         }
     }
 
-    /// The service goes on with the volumes that wait.
+    /// Accepts the group's blocked volumes in their current state, so that the service starts with them.
     package static func accept(_ group: VolumeGroup, _ hosts: DomainHosts) throws {
         try accept(group, .held, on: group.home, hosts.runner.paths)
-        // The order may name a former machine of that name, which would hold up the next new volume.
+        // Update the order if it still names an earlier machine with this host name, which would block the next new volume.
         let machine: UInt64? = try hosts.volumeView().status(of: group.home)?.details.machine
         if hosts.scope == .domain, hosts.mayOperate(group),
             group.members.contains(where: { ![0, machine].contains($0.spec.placement.data.homeMachine) })
@@ -35,7 +36,7 @@ package enum VolumeRecovery {
         }
     }
 
-    /// The group of a volume whose home answers; nil where it has no such home.
+    /// Returns the group that uses `volume`, or nil if there is none or its home host is unreachable.
     package static func living(_ volume: String, _ paths: MeshPaths) throws -> (VolumeGroup, DomainHosts)? {
         guard let hosts = DomainHosts.ofVolumes(paths),
             let group = try hosts.groups().first(where: { $0.volumes.contains(volume) }),
@@ -44,10 +45,10 @@ package enum VolumeRecovery {
         return (group, hosts)
     }
 
-    /// Other content must not replace a volume under its programs.
+    /// Throws if a running service uses `volume`, because its content must not be replaced while in use.
     package static func refuseRunning(_ volume: String, _ paths: MeshPaths) throws {
         guard let (group, hosts) = try living(volume, paths) else { return }
-        // The restore itself ends the other services of the project.
+        // Check only the services that use this volume, because the restore itself stops the project's other services.
         let part: VolumeGroup = group.part(with: volume)
         guard !part.members.allSatisfy(\.isStopped),
             try HeldVolume(among: group.volumes, home: group.home, hosts) == nil
@@ -95,7 +96,8 @@ package enum VolumeRecovery {
             ? nil : "this host is cordoned or drained, or may not run it"
     }
 
-    /// A backup has the data of the whole project, but only the services with the same home would continue with it.
+    /// Throws while the project is moving between hosts. A backup has the whole project's data, but only the services on one host
+    /// would use it.
     static func refuseChangingHome(_ volume: String, _ paths: MeshPaths) throws {
         guard let (group, hosts) = try living(volume, paths), hosts.mayOperate(group) else { return }
         let view: VolumeView = try hosts.volumeView()
@@ -111,9 +113,9 @@ package enum VolumeRecovery {
             fix: "try again in a minute")
     }
 
-    /// The service goes on with its newest copy, on the host that has it. Its former home sets its volumes aside.
+    /// Makes the service continue from its newest copy, on the host that stores the copy. The former home host sets its volumes aside.
     ///
-    /// - Returns: that copy.
+    /// - Returns: that host and the copy's record.
     package static func useNewestCopy(_ group: VolumeGroup, _ hosts: DomainHosts) throws -> (
         host: String, record: VolumeRecord
     ) {
@@ -149,9 +151,9 @@ package enum VolumeRecovery {
         return (copy.host, held)
     }
 
-    /// Lets the volumes that this host has just restored take effect.
+    /// Makes the service use the volumes that this host has just restored, moving it here if possible.
     ///
-    /// - Returns: lines for the user, and false if a home that responds keeps using its own data.
+    /// - Returns: messages for the user, and false if a reachable home host continues to use its own data.
     package static func afterRestore(of volume: String, _ paths: MeshPaths) throws -> (
         lines: [String], isUsed: Bool
     ) {
@@ -183,7 +185,8 @@ package enum VolumeRecovery {
         return (lines + ["warning: " + line], false)
     }
 
-    /// Waits until this host's status shows these volumes as they are, because the next command chooses a home by the statuses.
+    /// Waits until this host's published status reflects the current state of `volumes`, because the next command chooses a home
+    /// host from the statuses.
     package static func awaitStatus(of volumes: [String], _ hosts: DomainHosts) throws {
         let paths: MeshPaths = hosts.runner.paths
         guard let own = ImageHost.ownName(paths) else { return }
@@ -208,7 +211,8 @@ package enum VolumeRecovery {
         }
     }
 
-    /// A home that was cut off a moment ago still counts as alive, and may have started the service again.
+    /// Throws unless the home host accepts a connection. A host that was just partitioned is still listed as alive, and may have
+    /// restarted the service.
     private static func reachHome(of group: VolumeGroup, _ view: VolumeView, _ paths: MeshPaths) throws {
         guard group.home != view.list.host, view.status(of: group.home)?.details.copiesVolumes == true else {
             return

@@ -11,14 +11,14 @@ import Workloads
 package struct VolumeRestoration {
     package enum Source: Equatable {
         case copy
-        /// Without a place, the backup comes from the place that the service's file names.
+        /// A backup from the repository at `place`, or from the service's configured destination if that is nil.
         case backup(place: String?, BackupRules.Choice = .newest)
         case file(String)
     }
 
-    /// Each outcome continues a sentence that starts with its volume's name.
+    /// The restored volumes. Each `outcome` is a phrase to be printed after the volume's name.
     package private(set) var restored: [(volume: ManagedVolume, outcome: String)] = []
-    /// False if a service keeps using other data than the restored backup.
+    /// False if a service continues to use data other than the restored backup.
     package private(set) var isInEffect: Bool = true
     package private(set) var remarks: [String] = []
     private var pauses: [ServicePause] = []
@@ -45,9 +45,9 @@ package struct VolumeRestoration {
         restored += volumes.map { ($0, outcome) }
     }
 
-    /// Pauses the services that share their snapshots with these volumes.
+    /// Pauses the services whose volumes are snapshotted together with `volumes`.
     ///
-    /// - Parameter includesUsers: whether the services that mount the volumes are paused too. Otherwise the user has stopped them.
+    /// - Parameter includesUsers: whether to also pause the services that mount `volumes`. If false, the user has already stopped them.
     private mutating func pauseServices(of volumes: [String], includesUsers: Bool, _ paths: MeshPaths) throws
     {
         guard pauses.isEmpty, let runner = try RunnerClient(paths) else { return }
@@ -73,7 +73,7 @@ package struct VolumeRestoration {
         }
     }
 
-    /// Restores all volumes of a namespace. Its services resume only after the last of them.
+    /// Restores all volumes of a namespace. The services resume only after the last volume is restored.
     private mutating func restore(
         project namespace: String, from place: String?, _ choice: BackupRules.Choice,
         _ directories: MeshDirectories
@@ -122,11 +122,12 @@ package struct VolumeRestoration {
         remarks += (lines + (isBackup ? [try BackupRestore.resume(volume, paths)] : [])).filter {
             !$0.isEmpty
         }
-        // A file may be restored for later use: before the other volumes, or before an apply that names this host.
+        // Only an unused backup is a failure. An archive may be restored for later use, before other volumes or before an apply
+        // that names this host.
         isInEffect = isInEffect && (isUsed || !isBackup)
     }
 
-    /// A database's records may refer to files in the project's other volumes.
+    /// Warns about the project's volumes that weren't restored, because a database's records may refer to files in them.
     private mutating func warnOfOtherVolumes(in namespace: String, _ paths: MeshPaths) throws {
         let others = Set(
             try VolumeGroup.known(paths).filter { $0.namespace == namespace }.flatMap(\.dataVolumes)
@@ -203,7 +204,8 @@ package struct VolumeRestoration {
             try aside.replaceOriginal(paths)
             return try putInEffect(volume, isBackup: false, paths)
         }
-        // A version that was set aside a moment ago isn't in a status yet, so only a known place counts against it.
+        // Reject the version only if another host is known to have it, because a version that was just set aside isn't in any
+        // status yet.
         let owners: [String] = try hosts.all().map(\.hostStatus).filter { $0.volumes.contains(aside.title) }
             .map(\.host)
         if let owner = owners.first, !owners.contains(group.home) {
@@ -226,7 +228,7 @@ package struct VolumeRestoration {
                 fix: "specify an archive created by mesh volume backup",
                 exitCode: 64)
         }
-        // A new id tells a person's choice from a takeover that broke off.
+        // Assign new lineage ids, to distinguish a user's explicit restore from an interrupted takeover.
         record.lineages = record.lineages.mapValues { Lineage(id: .random(in: 0 ... .max), point: $0.point) }
         try HeldCopy(of: record.volumes, paths).adopt(record, only: record.volumes)
         note(

@@ -1,7 +1,7 @@
-// Tells a bind whose path leads to another directory from a bind whose directory was replaced, emptied or not mounted.
+// Distinguishes a bind mount whose path now resolves elsewhere from one whose directory was replaced, emptied or not mounted.
 //
-// A deployment moves the link `current` to a new release, or applies a named project from another directory. As with docker, the
-// service then gets the directory that the path leads to. The former directory is left as it is.
+// A deployment may point the link `current` at a new release, or apply a named project from another directory. As in Docker, the
+// service then gets the directory that the path resolves to. The previous directory is left unchanged.
 
 import Glibc
 import HostClient
@@ -18,13 +18,16 @@ struct BindLocation {
 
     private var recordedParent: String? { ManagedVolume.target(ofLink: record) }
 
-    /// - Parameter former: the bind's path at its last start.
+    /// Returns whether the bind mount's parent directory now resolves to a different location.
+    ///
+    /// - Parameter former: the bind mount's path at the service's last start.
     func hasMoved(from former: String, to path: String) -> Bool {
         guard !former.isEmpty, !BindLocation.hasBrokenLink(path) else { return false }
         return recordedParent ?? BindLocation.parent(of: former) != BindLocation.parent(of: path)
     }
 
-    /// Without the record a moved bind is held, so a failure to write it is harmless.
+    /// Records the resolved parent directory of `path`. A failure is harmless, because without the record a moved bind mount is
+    /// merely blocked.
     func note(_ path: String) {
         let parent: String = BindLocation.parent(of: path)
         guard recordedParent != parent else { return }
@@ -34,7 +37,7 @@ struct BindLocation {
 
     private static func parent(of path: String) -> String { FilePath.resolved(FilePath.directory(of: path)) }
 
-    /// The target of a broken link may be on a disk that isn't mounted.
+    /// Returns whether `path` passes through a broken symbolic link, whose target may be on a disk that isn't mounted.
     private static func hasBrokenLink(_ path: String) -> Bool {
         guard FileStatus(path) == nil else { return false }
         return FileStatus(path, followsLink: false) != nil || hasBrokenLink(FilePath.directory(of: path))

@@ -1,4 +1,4 @@
-// The volumes and copies that a host has now, by its own word over a link. Its status may be older, and nobody has signed that.
+// Queries a host directly for its current volumes and copies. Its gossiped status may be older, and isn't signed.
 
 import AgentLogic
 import Glibc
@@ -10,19 +10,19 @@ import SystemIO
 import Workloads
 
 package enum HostInventory {
-    /// How long a host that has just booted waits for the answers.
+    /// How long a host that has just booted waits for the other hosts' inventories.
     private static let timeoutMilliseconds = 10_000
-    /// All services that start after a boot share one round of answers.
+    /// How long an inventory is cached, so that all services that start after a boot share one round of queries.
     private static let freshSeconds = 15
 
-    /// A status with nothing but this host's records.
+    /// Returns a `HostStatus` that contains only this host's volumes and their records.
     static func own(_ paths: MeshPaths) -> HostStatus {
         var status = HostStatus(host: ImageHost.ownName(paths) ?? "", begun: 0)
         status.details.copiesVolumes = true
         status.details.lineages = LineageRecords(paths: paths).all
         status.details.volumeRecords = VolumeRecords(paths: paths).all.map { stored in
             var record: VolumeRecord = stored
-            // Not every host may read these.
+            // Omit the backup details, which not every host may read.
             record.backups = VolumeRecord.Backups()
             return record
         }
@@ -32,7 +32,8 @@ package enum HostInventory {
         return status
     }
 
-    /// The same for another host, which may delete data by it. A directory may have changed since its last examination.
+    /// Returns the inventory to send to another host. Re-examines each directory first, because it may have changed and that host
+    /// may delete data based on the result.
     package static func answer(_ paths: MeshPaths) -> HostStatus {
         var status: HostStatus = own(paths)
         status.volumes.formUnion(
@@ -53,7 +54,7 @@ package enum HostInventory {
         return status
     }
 
-    /// The lineages of the volumes that another host has in good order.
+    /// Returns the lineages (version histories) of the volumes that exist on `host` and aren't blocked.
     static func lineages(on host: String, _ paths: MeshPaths) throws -> [String: Lineage] {
         let status: HostStatus = try ask(host, paths)
         return (status.details.lineages ?? [:]).filter {
@@ -70,9 +71,9 @@ package enum HostInventory {
         return status
     }
 
-    /// The inventories of the hosts that answer in time, by their names.
+    /// Returns the inventories of the hosts that respond in time, keyed by host name.
     ///
-    /// - Parameter holders: the hosts that are waited for. Others are asked once.
+    /// - Parameter holders: the hosts to retry until the timeout, or all hosts if empty. Other hosts are queried once.
     static func answers(of statuses: [HostStatus], holders: Set<String>, own: String, _ paths: MeshPaths)
         -> [String: HostStatus]
     {
@@ -98,7 +99,7 @@ package enum HostInventory {
             children.removeAll { ChildProcess.reapIfEnded($0) != nil }
         }
         for child in children { ChildProcess.killAndReap(child) }
-        // The silence of a host counts from now.
+        // Refresh the cache files' timestamps, so that a host's failure to respond is cached from now.
         for host in stale { utimes("\(directory)/\(host)", nil) }
         var answers: [String: HostStatus] = [:]
         for host in hosts {
@@ -109,11 +110,11 @@ package enum HostInventory {
         return answers
     }
 
-    /// Notes that the first service starts on a volume that was adopted or restored. The volume's other services then don't wait
-    /// for answers either, which a lost home would never give.
+    /// Records that the first service is starting on an adopted or restored volume. The volume's other services then also skip
+    /// waiting for inventories, which a lost home host would never send.
     static func noteChoice(of volume: String, _ paths: MeshPaths) {
         mkdir(paths.runtime + "/inventories", 0o700)
-        // If the note can't be written, those services only start later.
+        // Ignore errors, because without this file the other services only start later.
         try? FileBytes.replace(choiceFile(of: volume, paths), with: [], isDurable: false)
     }
 
@@ -121,7 +122,7 @@ package enum HostInventory {
         isFresh(choiceFile(of: volume, paths))
     }
 
-    /// The `@` keeps the file's name apart from the names of hosts.
+    /// Returns the path of the file that `noteChoice` writes. Its name contains `@`, so that it can't collide with a host's name.
     private static func choiceFile(of volume: String, _ paths: MeshPaths) -> String {
         paths.runtime + "/inventories/" + volume.split(separator: "/").joined(separator: "@")
     }

@@ -1,4 +1,5 @@
-// Reads and writes the marker of a volume's directory. A directory of an image's user needs a process with that user's id.
+// Reads and writes the marker, an extended attribute that identifies a volume's directory. A directory owned by an image's user
+// is accessed through a process in the user namespace.
 
 import AgentLogic
 import CLinuxShims
@@ -9,7 +10,8 @@ import Primitives
 import SystemIO
 
 package enum MarkerAttribute {
-    /// A hidden subcommand: `PATH` prints a sighting, and `PATH MARKER` writes one.
+    /// The name of a hidden subcommand. With `PATH`, it prints whether the directory is empty, and its marker. With `PATH
+    /// MARKER`, it writes the marker.
     package static let subcommand = "volume-marker"
 
     package static func run(_ words: [String]) -> Never {
@@ -19,7 +21,8 @@ package enum MarkerAttribute {
         exit(FileBytes.write([isEmpty ? 1 : 0] + marker, to: STDOUT_FILENO) ? 0 : 1)
     }
 
-    /// Nil where nothing is there. A single file has no marker, since editors replace it.
+    /// Inspects the directory's marker, emptiness and mounts. Returns nil if `path` doesn't exist. A single file has no marker,
+    /// because editors replace files.
     static func sighting(of path: String) throws(CommandError) -> VolumeGate.Sighting? {
         guard let status = FileStatus(path) else {
             guard errno != ENOENT, errno != ENOTDIR else { return nil }
@@ -34,11 +37,11 @@ package enum MarkerAttribute {
         if found == nil, let output = try inside([path]) {
             found = (Array(output.dropFirst()), output.first == 1)
         }
-        // A directory of another user of the host stays closed, and counts as filled.
+        // Treat a directory that is still unreadable, because another user of the host owns it, as non-empty.
         var sighting = VolumeGate.Sighting(
             marker: found.flatMap { try? VolumeMarker(canonical: $0.marker) },
             isEmpty: found?.isEmpty ?? false)
-        // ZFS mounts its snapshots there for as long as somebody looks at them.
+        // Ignore mounts under `.zfs`, where ZFS temporarily mounts snapshots while they are being accessed.
         sighting.disks = MountTable.points(within: FilePath.resolved(path)).filter {
             !$0.isEmpty && !$0.contains("/.zfs/")
         }
@@ -52,7 +55,7 @@ package enum MarkerAttribute {
         return value.flatMap { try? VolumeMarker(canonical: $0) }
     }
 
-    /// - Returns: false where the path takes no attributes.
+    /// Writes the marker. Returns false if `path` isn't a directory or the attribute can't be set.
     static func write(_ marker: VolumeMarker, at path: String) -> Bool {
         guard FileStatus(path)?.isDirectory == true else { return false }
         if set(marker.encoded(), at: path) { return true }
@@ -70,13 +73,13 @@ package enum MarkerAttribute {
         defer { closedir(directory) }
         var value = [UInt8](repeating: 0, count: 128)
         let count = mesh_get_attribute(dirfd(directory), VolumeMarker.attribute, &value, value.count)
-        // `.` and `..` are two of them.
+        // Read at most three entries. An empty directory has two: `.` and `..`.
         let entries: Int = (0..<3).count { _ in readdir(directory) != nil }
         return (Array(value.prefix(max(0, count))), entries < 3)
     }
 
     private static func set(_ value: [UInt8], at path: String) -> Bool {
-        // The dot follows a link.
+        // Append `/.` so that a symbolic link is followed.
         mesh_set_attribute(path + "/.", VolumeMarker.attribute, value, value.count) == 0
             && Durable.sync(path + "/.")
     }

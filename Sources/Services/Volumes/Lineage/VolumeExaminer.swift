@@ -1,4 +1,5 @@
-// Shows a home's volumes to the `VolumeGate`, and stores its decisions in their markers and records.
+// Checks a home host's volumes with `VolumeGate`, which decides whether they hold the expected data, and stores the results in
+// their markers and records.
 
 import AgentLogic
 import Glibc
@@ -33,9 +34,9 @@ package struct VolumeExaminer {
         epoch = requests.map(\.epoch).max() ?? 0
     }
 
-    // MARK: For the runner
+    // MARK: Checks requested by the runner
 
-    /// The hidden subcommand `VolumeExamination.subcommand`.
+    /// Runs the hidden subcommand `VolumeExamination.subcommand`.
     package static func run(_ words: [String]) -> Never {
         guard let occasion = words.first.flatMap(VolumeExamination.Occasion.init),
             let bytes = getenv(VolumeExamination.variableName).flatMap({ [UInt8](hex: String(cString: $0)) }),
@@ -44,7 +45,7 @@ package struct VolumeExaminer {
         exit(perform(request, on: occasion, .current()))
     }
 
-    /// - Returns: the exit code.
+    /// Performs the requested examination, and returns the subcommand's exit code.
     package static func perform(
         _ request: VolumeExamination, on occasion: VolumeExamination.Occasion, _ paths: MeshPaths
     ) -> Int32 {
@@ -65,7 +66,8 @@ package struct VolumeExaminer {
 
     private func admit(isFirst: Bool) -> Bool {
         let heard: [HostStatus]? = isAlone ? [] : statuses()
-        // Without the other hosts' statuses only a volume with a record is known to be this host's.
+        // Without the other hosts' statuses, accept only volumes that have a lineage record, because only those are known to
+        // belong here.
         guard heard != nil || volumes.allSatisfy({ records.record(of: $0)?.lineage != nil }) else {
             return false
         }
@@ -73,7 +75,7 @@ package struct VolumeExaminer {
         var hosts: [HostStatus] = heard ?? []
         let settled: [Lineage] = volumes.compactMap(unconfirmedLineage)
         let holders = Set(settled.flatMap(\.history.keys))
-        // This host's statuses of the others may be as old as its disk.
+        // On the first start, query the other hosts directly, because the stored statuses may be as outdated as this host's disk.
         if isFirst, !isAlone, !settled.isEmpty, requests[0].isCopied || !holders.isEmpty {
             let answers: [String: HostStatus] = HostInventory.answers(
                 of: hosts, holders: holders, own: own, paths)
@@ -81,12 +83,14 @@ package struct VolumeExaminer {
             hosts = (statuses() ?? hosts).map { answers[$0.host] ?? $0 }
         }
         guard examine(among: hosts, epoch: epoch, prepares: true).isEmpty else { return false }
-        // Each service of a group has its own order, and a stale one must not start beside those that have moved.
+        // Refuse to start if the volumes were handed over, because each service has its own order, and this order may be stale
+        // while the rest of the group has moved.
         return isAlone
             || (try? DomainHosts.ofVolumes(paths)?.volumeView())?.isHandedOver(volumes, after: epoch) != true
     }
 
-    /// Returns the volume's lineage, unless a choice or a running program already makes this directory the volume.
+    /// Returns the volume's lineage if it needs confirmation from other hosts. Returns nil if this directory was explicitly
+    /// chosen or is already in use.
     private func unconfirmedLineage(of volume: String) -> Lineage? {
         guard let record = records.record(of: volume), record.chosenOver == nil,
             !HostInventory.wasJustChosen(volume, paths), !isInUse(volume)
@@ -104,10 +108,11 @@ package struct VolumeExaminer {
         return new.allSatisfy { view.mayCreate($0, in: epoch) }
     }
 
-    /// The order may name another home by now, so no epoch is taken from it.
+    /// Updates the records of volumes that a program is using or has used. Ignores the order's epoch, because the order may name
+    /// another home host by now.
     private func noteUse() {
         for volume in volumes {
-            // After an end, a volume without a record has been removed, and a chosen one has replaced the program's.
+            // If no program is running, skip a volume that was removed (no record), replaced by an explicit choice, or blocked.
             guard
                 isInUse(volume)
                     || records.record(of: volume).map({ $0.chosenOver == nil && $0.hold == nil }) == true
@@ -116,9 +121,10 @@ package struct VolumeExaminer {
         }
     }
 
-    // MARK: For the agent
+    // MARK: Checks requested by the volume agent
 
-    /// Tests the volumes before a snapshot, and gives them their order's epoch.
+    /// Verifies before a snapshot that the directories hold the expected data, and raises their recorded epoch to the deployment
+    /// order's.
     package func verify(_ group: VolumeGroup) throws {
         let holds = examine(
             among: isAlone ? [] : statuses() ?? [], epoch: epoch, prepares: false)
@@ -135,7 +141,7 @@ package struct VolumeExaminer {
         }
     }
 
-    /// Takes the directories as they are, so that their programs start.
+    /// Accepts the volumes' directories in their current state, so that their programs can start.
     package func accept(_ acceptance: HostMessage.Acceptance) throws {
         for volume in volumes where acceptance != .held || records.record(of: volume)?.hold != nil {
             let managed = ManagedVolume(volume, in: paths)
@@ -153,7 +159,7 @@ package struct VolumeExaminer {
         }
     }
 
-    /// The highest epoch of a volume that this host knows of.
+    /// Returns the highest epoch of `volume` in this host's records, the deployment orders and the other hosts' statuses.
     static func highestEpoch(of volume: String, _ paths: MeshPaths) -> UInt64 {
         let stored: UInt64 = VolumeGroup.highestEpoch(of: [volume], [HostInventory.own(paths)])
         guard let hosts = DomainHosts.ofVolumes(paths), let view = try? hosts.volumeView() else {
@@ -165,7 +171,7 @@ package struct VolumeExaminer {
         return max(stored, ordered.max() ?? 0, VolumeGroup.highestEpoch(of: [volume], all))
     }
 
-    // MARK: One volume
+    // MARK: Examining a single volume
 
     private func isInUse(_ volume: String) -> Bool {
         !VolumeWriters(of: [volume], in: paths).launches.isEmpty
@@ -187,7 +193,9 @@ package struct VolumeExaminer {
         return holds
     }
 
-    /// - Parameter prepares: whether a bind gets its directory, since its program is about to start.
+    /// Examines a volume and updates its record. Returns the reason why it is blocked, or nil if it may be used.
+    ///
+    /// - Parameter prepares: whether the program is about to start, so that a bind mount's directory must be set up.
     private func examine(
         _ volume: String, among hosts: [HostStatus], isInUse: Bool, epoch: UInt64?, prepares: Bool
     )
@@ -216,7 +224,7 @@ package struct VolumeExaminer {
                     record = held
                 }
                 if record.hold == nil, gate.sighting == nil, !prepares { return nil }
-                // The writes of a program must never be taken for the user's edits.
+                // Remove the directory's listing before the program starts, so that its writes are never mistaken for the user's edits.
                 if record.hold == nil, origin != nil, prepares { FileListing.remove(for: volume, paths) }
                 if record.hold == nil {
                     try settle(managed, &record, origin: origin, isThere: gate.sighting != nil)
@@ -226,24 +234,25 @@ package struct VolumeExaminer {
                 record = stored ?? LineageRecord()
                 record.hold = LineageRecord.Hold(.unreadable)
             }
-            // A program that runs keeps its directory. Its next start decides.
+            // Don't record a block while a program is using the directory. The check at its next start decides.
             if let hold = record.hold, isInUse, !prepares { return hold }
             if stored?.chosenOver != nil, record.chosenOver == nil {
                 HostInventory.noteChoice(of: volume, paths)
             }
-            // A full disk keeps no service from its data.
+            // Ignore write errors, so that a full disk doesn't prevent a service from starting.
             if record != stored { try? records.write(record, of: volume) }
             return record.hold
         }
     }
 
-    /// Whether a new directory has appeared where a bind was missing and had no lineage record, as on a restored host.
+    /// Returns whether a new directory has appeared for a bind mount that was missing and had no lineage record, as on a restored host.
     private func isStandIn(at origin: String, for stored: LineageRecord, _ gate: VolumeGate) -> Bool {
         stored.lineage == nil && stored.hold != nil && gate.wasHere && gate.sighting?.marker == nil
             && FileStatus(origin)?.isDirectory == true
     }
 
-    /// Whether the user has chosen the other directory for which a bind is held.
+    /// Returns whether a bind mount is blocked only because the user deliberately changed its directory, by moving the path or
+    /// with `git checkout`.
     private func isIntended(
         _ record: LineageRecord, of volume: ManagedVolume, at origin: String, _ gate: VolumeGate,
         prepares: Bool
@@ -276,7 +285,7 @@ package struct VolumeExaminer {
         return gate
     }
 
-    /// The user's directory that is to become the volume, or to be linked again; nil where the volume's own path counts.
+    /// Returns the user's directory to which the volume is to be linked, or nil if the volume uses its own directory.
     private func origin(of volume: ManagedVolume, _ stored: LineageRecord?) -> String? {
         let entry: FileStatus? = FileStatus(volume.directory, followsLink: false)
         guard let origin = mount(of: volume)?.origin, isAlone || origin.host == own, entry?.isLink != false,
@@ -296,7 +305,7 @@ package struct VolumeExaminer {
         }
     }
 
-    /// Gives a volume that has passed its directory, its link and its marker.
+    /// Sets up the directory, link and marker of a volume that has passed the examination.
     private func settle(
         _ volume: ManagedVolume, _ record: inout LineageRecord, origin: String?, isThere: Bool
     ) throws {
@@ -305,7 +314,7 @@ package struct VolumeExaminer {
             record.location = origin
             BindLocation(volume, paths).note(origin)
         }
-        // The launcher fills any other new volume from the image.
+        // Create the directory only for a bind mount, because the launcher populates any other new volume from the image.
         if !isThere, mount(of: volume)?.path != nil {
             try OriginDirectory.make(origin ?? volume.directory, paths)
             record.isMade = true

@@ -1,4 +1,5 @@
-// A home's part in the lineage of volumes that it sends: first the marker, then the record, and only then the offer.
+// Advances the lineages (version histories) of the volumes that a home host sends. It writes the marker first, then the record,
+// and only then offers the data.
 
 import HostClient
 import HostSupport
@@ -9,7 +10,7 @@ struct VolumePoints {
     private let volumes: [String]
     private let paths: MeshPaths
     private let records: LineageRecords
-    /// The points of the content that is being sent; made at its first offer.
+    /// The lineage point of each volume's content that is being sent, created when the content is first offered.
     private var points: [String: VolumePoint] = [:]
 
     init(of volumes: [String], _ paths: MeshPaths) {
@@ -18,7 +19,9 @@ struct VolumePoints {
         records = LineageRecords(paths: paths)
     }
 
-    /// - Parameter marks: false for PostgreSQL's log, whose batches come too often for a marker each.
+    /// Records that the content is being offered to `host`.
+    ///
+    /// - Parameter marks: whether to update the marker. False for PostgreSQL's log, whose batches are too frequent for that.
     /// - Returns: the lineages to send.
     mutating func offer(to host: String, marks: Bool = true) throws -> [String: Lineage] {
         var offered: [String: Lineage] = [:]
@@ -51,7 +54,8 @@ struct VolumePoints {
         return offered
     }
 
-    /// An offer that isn't confirmed stays in the history for a few more, so a failure here costs nothing yet.
+    /// Records that `host` has received the content. Errors are ignored, because an unconfirmed offer stays in the history for a
+    /// few more offers.
     func confirm(by host: String) {
         for (volume, point) in points {
             records.locking(volume) {

@@ -1,4 +1,4 @@
-// People know a bind by its path, such as `./data`, and mesh stores it under a volume's name.
+// Maps between a bind mount's path, such as `./data`, which users refer to, and the volume name under which mesh stores it.
 
 import Applications
 import ConfigFiles
@@ -10,7 +10,7 @@ import SystemIO
 import Workloads
 
 package struct BindPaths {
-    /// The directory of each bind that this host knows, by its volume.
+    /// The directory of each bind mount known to this host, keyed by volume name.
     package private(set) var all: [String: String] = [:]
 
     package init(_ paths: MeshPaths) {
@@ -27,25 +27,26 @@ package struct BindPaths {
         }
     }
 
-    /// No volume's name starts like a path.
+    /// Returns whether `text` is a path instead of a volume name. No volume name starts with `/`, `./` or `../`.
     package static func isPath(_ text: String) -> Bool { ["/", "./", "../"].contains(where: text.hasPrefix) }
 
-    /// The path as a file in the current directory would spell it.
+    /// Returns `path` in the form `./…` if it is inside the current directory, and otherwise unchanged.
     package static func spelling(_ path: String) -> String {
         let current: String = FilePath.resolved(".")
         return current != "/" && path.hasPrefix(current + "/") ? "." + path.dropFirst(current.count) : path
     }
 
-    /// Nil if no single bind has the path.
+    /// Returns the volume of the bind mount at the path `text`, or nil if there is no unique match.
     ///
-    /// - Parameter namespace: of the project in the current directory, which may be another checkout than the applied one.
+    /// - Parameter namespace: the namespace of the project in the current directory, which may not be the checkout that was applied.
     package func volume(at text: String, namespace: String?) -> String? {
         let current: String = FilePath.resolved(".")
         let path: String = MountRoles.whole(text, in: current)
         let ofProject: String? = namespace.map { "\($0)/\(MountRoles.volumeName(ofBind: path, in: current))" }
         let found: [String] = all.filter { FilePath.resolved($0.value) == FilePath.resolved(path) }.map(\.key)
         if let ofProject {
-            // Another directory of the project may have the usual name for its own bind.
+            // Prefer a volume whose directory matches, because the default name may belong to a bind mount in another of the
+            // project's directories.
             let own: String? = found.filter { $0.hasPrefix(ofProject) }.max()
             if own != nil || all[ofProject] != nil { return own ?? ofProject }
         }

@@ -1,4 +1,5 @@
-// A volume that an image declares begins among an instance's changes, unless its order gives it a name.
+// Manages the volumes that an image declares. Such a volume is stored with the instance's writable layer, unless the deployment
+// order names it.
 
 import Glibc
 import HostClient
@@ -10,10 +11,10 @@ import SystemIO
 import Workloads
 
 package enum ImageVolumes {
-    /// Moves the data of a volume that was an instance's own to its name. A program that runs goes on writing to it, and a link
-    /// in the former directory serves the former version, should that come back.
+    /// Moves an instance's anonymous volume to the named `volume`. A running program continues to write to it, and a link at the
+    /// old path supports a rollback to the previous version.
     ///
-    /// - Parameter isInUse: if so, nothing is copied to another disk, which would take the files from under the program.
+    /// - Parameter isInUse: if true, the data isn't moved to another disk, because the running program would lose its files.
     package static func adopt(
         _ volume: ManagedVolume, at target: String, of owner: WorkloadName, program: String = "",
         isInUse: Bool, _ paths: MeshPaths
@@ -39,7 +40,8 @@ package enum ImageVolumes {
         for changed in [volume.directory, former] { Durable.syncName(changed) }
     }
 
-    /// The next workload of that name begins with new ones, as under docker. Those that the file protects stay as named volumes do.
+    /// Sets aside a removed workload's image volumes, so that the next workload of that name starts with new ones, as in Docker.
+    /// Volumes that the config file protects are retained like named volumes.
     static func release(_ request: VolumeExamination, _ paths: MeshPaths) throws {
         guard !request.isProtected else { return }
         let others: [String] = StoredOrders.specs(in: paths).filter { $0.key != request.workload }.values
@@ -47,7 +49,7 @@ package enum ImageVolumes {
         for mount in request.mounts where mount.source == .image {
             let volume = ManagedVolume("\(request.workload.namespace)/\(mount.volume)", in: paths)
             guard !others.contains(volume.title) else { continue }
-            // An empty one leaves nothing behind.
+            // Delete the directory if it is empty, so that nothing is set aside.
             rmdir(volume.directory)
             try volume.setAside(paths)
         }

@@ -1,4 +1,4 @@
-// Gathers what `MountRoles` needs to know of this host and its domain.
+// Collects the facts about this host and its domain that `MountRoles` needs.
 
 import Applications
 import Glibc

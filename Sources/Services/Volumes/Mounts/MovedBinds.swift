@@ -1,4 +1,4 @@
-// Tells users which of their directories are out of use, and where the data of those binds is.
+// Reports which bind mount directories are no longer used, and where their data is now.
 
 import AgentLogic
 import HostClient
@@ -7,7 +7,9 @@ import Placement
 import Workloads
 
 package enum MovedBinds {
-    /// - Parameter names: nil for all workloads.
+    /// Returns a line for each unused bind mount directory.
+    ///
+    /// - Parameter names: the workloads to report on, or nil for all.
     package static func lines(of names: [WorkloadName]?, _ paths: MeshPaths) -> [String] {
         guard let hosts = DomainHosts.ofVolumes(paths), let view = try? hosts.volumeView(),
             let groups = try? hosts.groups()

@@ -1,4 +1,5 @@
-// The user's directory of a bind. While it holds the data, the volume is a link to it. mesh never deletes or overwrites it.
+// Manages the user's original directory of a bind mount. While it holds the data, the volume is a link to it. mesh never deletes
+// or overwrites it.
 
 import AgentLogic
 import Glibc
@@ -22,7 +23,7 @@ package enum OriginDirectory {
         }
     }
 
-    /// Makes the directory of a new bind, as docker does.
+    /// Creates the directory of a new bind mount, as Docker does.
     package static func make(_ path: String, _ paths: MeshPaths) throws {
         if path.isWithin(path: paths.volumesDirectory) {
             try PrivateDirectory.make(FilePath.directory(of: path), in: paths)
@@ -32,9 +33,9 @@ package enum OriginDirectory {
         }
     }
 
-    /// Puts the data of a group's binds that began on this host back at their paths.
+    /// Moves the data of the group's bind mounts that originated on this host back to their original paths.
     ///
-    /// - Returns: a line for each.
+    /// - Returns: a message for each bind mount.
     package static func returnData(of group: VolumeGroup, _ paths: MeshPaths) -> [String] {
         let own: String? = ImageHost.ownName(paths)
         var origins: [String: String] = [:]
@@ -50,15 +51,15 @@ package enum OriginDirectory {
         }
     }
 
-    /// Puts a volume that no program uses at a path, and renames the directory that is there.
+    /// Moves an unused volume's data to `path`, and renames any directory that is already there.
     ///
-    /// - Returns: a line about it; nil where the volume is a link already, or missing.
+    /// - Returns: a message for the user, or nil if the volume is missing or is already a link.
     package static func put(_ volume: ManagedVolume, at path: String, _ paths: MeshPaths) throws -> String? {
         guard FileStatus(volume.directory, followsLink: false)?.isLink == false else { return nil }
         guard VolumeWriters(of: [volume.title], in: paths, withReaders: true).launches.isEmpty else {
             throw CommandError("the volume is in use by a program", fix: "stop the program first")
         }
-        // The user's own link may lead to a larger disk.
+        // Resolve symbolic links, because the user may have linked the path to a larger disk.
         let real: String = FilePath.resolved(path)
         var stale = "\(real).mesh-\(ManagedVolume.stamp)"
         while FileStatus(stale, followsLink: false) != nil || FileStatus(stale + ".new") != nil {
@@ -84,7 +85,7 @@ package enum OriginDirectory {
             FileListing.remove(for: volume.title, paths)
             var record: LineageRecord = records.record(of: volume.title) ?? LineageRecord()
             record.location = path
-            // Another file system may have dropped the marker.
+            // Rewrite the marker, because a move to another file system may have dropped it.
             record.marked = nil
             if let marker = record.markerToWrite, MarkerAttribute.write(marker, at: path) {
                 record.marked = marker.point
@@ -99,7 +100,8 @@ package enum OriginDirectory {
         return "the data is at \(path) again; the previous directory was renamed to \(stale)" + undelivered
     }
 
-    /// Moves `$1` to `$2`, after `$2` has become `$3`. A mount point can't be renamed, and is found out before anything is copied.
+    /// A script that renames `$2` to `$3`, and moves `$1` to `$2`. It tests the rename first, to detect a mount point before
+    /// anything is copied.
     private static let script = """
         set -e
         if [ -e "$2" ]; then mv -T -- "$2" "$3"; mv -T -- "$3" "$2"; fi

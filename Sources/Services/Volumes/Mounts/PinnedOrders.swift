@@ -1,7 +1,8 @@
-// Orders of earlier releases for services that write to a bind or to an image's volume, and that would start on any host.
+// Pins services to their current host if their orders, from earlier releases, would let them start anywhere although they write
+// to a bind mount or an image's volume.
 //
-// The agent of a manager signs such an order again with the host that runs it as its home, which those releases obey too, and which
-// restarts nothing. The next `mesh apply` makes the mounts data.
+// A manager's agent re-signs such an order with the current host as its home. Earlier releases obey this too, and it restarts
+// nothing. The next `mesh apply` converts the mounts to data volumes.
 
 import AgentLogic
 import Applications
@@ -13,14 +14,14 @@ import Placement
 import Workloads
 
 package enum PinnedOrders {
-    /// The spec as it is where nothing needs a pin, or no single host is known to have its data. Pure.
+    /// Returns `spec` pinned to its host, or unchanged if it needs no pinning or no single host is known to have its data.
     ///
-    /// - Parameter declared: the targets of an image's `VOLUME`s.
+    /// - Parameter declared: returns the paths of an image's `VOLUME` instructions.
     static func pinned(
         _ spec: WorkloadSpec, on hosts: [ViewedHost], _ surroundings: MountRoles.Surroundings,
         declared: (String) -> [String]?
     ) -> WorkloadSpec {
-        // An order that has lost its roles to an earlier release still names their volumes, and the runner refuses it.
+        // Skip an order whose mount roles an earlier release has stripped. It still names their volumes, and the runner rejects it.
         guard spec.mounts.isEmpty, !IdentityPattern.meshOwn.matches(spec.workload),
             let configuration = spec.typed,
             spec.volumes.allSatisfy(configuration.namedVolumes().contains),
@@ -44,7 +45,7 @@ package enum PinnedOrders {
         var found: [ViewedHost] = hosts.filter {
             $0.isAlive && $0.hostStatus.assignments.keys.contains { $0.workload == spec.workload }
         }
-        // A stopped instance stays in the list of its last host.
+        // Fall back on the instance lists, because a stopped instance remains listed on its last host.
         if found.isEmpty {
             found = hosts.filter {
                 $0.hostStatus.details.instances?.contains { $0.slot.workload == spec.workload } == true
@@ -53,7 +54,7 @@ package enum PinnedOrders {
         return found.count == 1 ? found[0].hostStatus.host : nil
     }
 
-    /// Reads the domain once, for all its orders.
+    /// Returns a function that pins a spec. Reads the domain's state only once, for use with all its orders.
     static func pinning(_ domain: DomainHosts) throws -> (WorkloadSpec) -> WorkloadSpec {
         let hosts: [ViewedHost] = try domain.all()
         let paths: MeshPaths = domain.runner.paths

@@ -6,15 +6,15 @@ import HostSupport
 
 struct CopiedCluster {
     let control: PostgresControl
-    /// The last page of its log.
+    /// The position of the last page of the cluster's write-ahead log.
     let end: Int
     private let directory: String
     private var index: SnapshotIndex
-    /// The positions of `pg_wal` and `pg_control` among the index's entries.
+    /// The index entry of `pg_wal`. `controlFile` is that of `pg_control`.
     private let logDirectory: Int
     private let controlFile: Int
 
-    /// Nil unless the snapshot shows exactly one cluster, with a server whose log can be followed.
+    /// Returns nil unless the snapshot contains exactly one cluster, whose server was running with a log that can be streamed.
     init?(in directory: String) throws {
         guard SnapshotStore.mayHoldCluster(directory) else { return nil }
         let index = try SnapshotStore.index(directory + "/index")
@@ -55,7 +55,7 @@ struct CopiedCluster {
     /// The name of the volume that holds the cluster, without its namespace.
     var volume: String { String(decoding: index.volume(ofEntry: controlFile), as: UTF8.self) }
 
-    /// Makes a snapshot of the cluster's volume alone, which shares no file with this one.
+    /// Copies the cluster's volume into a separate snapshot at `target`, which shares no file with this snapshot.
     func duplicate(into target: String) throws -> CopiedCluster? {
         let part: SnapshotIndex = index.only(volumes: [Array(volume.utf8)])
         let files: [String] = part.nodes.filter(\.value.isFile).keys.map {
@@ -85,7 +85,8 @@ struct CopiedCluster {
         return index.entries.first { $0.parent == logDirectory && $0.name == name }
     }
 
-    /// The file of a segment. A new one has the owner of `pg_control`, and no true hashes: unpacking reads none.
+    /// Returns the path of a log segment, adding it to the index if necessary. A new segment gets the owner of `pg_control`, and
+    /// zeroed hashes, which unpacking doesn't read.
     mutating func makeSegment(_ number: Int) -> String {
         let name = Array(control.name(ofSegment: number).utf8)
         if let entry = entry(ofSegment: number) {
@@ -98,7 +99,7 @@ struct CopiedCluster {
         node.content = [UInt8](repeating: 0, count: node.blocks * SnapshotIndex.hashBytes)
         index.nodes[id] = node
         index.entries.append(SnapshotIndex.Entry(parent: logDirectory, name: name, node: id))
-        // A transfer that broke off may have left a file of this number.
+        // Remove any file with this number that an interrupted transfer has left.
         unlink(SnapshotStore.file(id, in: directory))
         return SnapshotStore.file(id, in: directory)
     }

@@ -1,13 +1,13 @@
-// The part of PostgreSQL's log that continues this host's copy of a volume.
+// The PostgreSQL write-ahead log received since the snapshot in this host's copy of a volume.
 //
 // Theory of operation
 //
-//   The log lies beside the copy and has a lock of its own, so it goes on while the next snapshot arrives. Its file `state`
-//   names the pages that are on the disk, without a gap. The copy's record gets a later time only after that file. When the
-//   copy becomes a volume, the pages go into its `pg_wal`, and the server replays them as after a crash.
+//   The log is stored next to the copy and has its own lock, so it can grow while the next snapshot arrives. Its `state`
+//   file records the contiguous range of pages on disk, and the copy's timestamp advances only after that file is written.
+//   When the copy becomes a volume, the pages are written into its `pg_wal`, and the server replays them as after a crash.
 //
-//   If the copy has other services' data too, the database must not get ahead of that. The copy then keeps its snapshot's time,
-//   and the log goes into a second version of the database's volume, which is set aside.
+//   If the copy also has other services' data, the database must not get ahead of that data. The copy then keeps its
+//   snapshot's timestamp, and the log is applied to a second version of the database's volume, which is set aside.
 
 import AgentLogic
 import Glibc
@@ -19,9 +19,9 @@ import Workloads
 
 package struct HeldLog {
     private struct State {
-        /// The last page.
+        /// The position of the last stored log page.
         var end: LogPosition
-        /// The last page of the snapshot.
+        /// The position of the last log page in the snapshot.
         var start: Int
         var segmentBytes: Int
     }
@@ -32,7 +32,7 @@ package struct HeldLog {
 
     private var stateFile: String { store.directory + "/state" }
 
-    /// Waits until no other process uses the log. Take the copy's lock first, if both are needed.
+    /// Opens the log, and blocks until no other process uses it. If the copy's lock is also needed, take that lock first.
     init(of volumes: [String], _ paths: MeshPaths) throws {
         self.volumes = volumes
         self.paths = paths
@@ -63,7 +63,7 @@ package struct HeldLog {
         try KeyFiles.replace(stateFile, CBOR.array(parts).encoded())
     }
 
-    /// The state, where it leaves no gap behind the snapshot and is no older.
+    /// Returns the stored state if its log continues the snapshot without a gap and doesn't end before it.
     private func state(continuing cluster: CopiedCluster) -> State? {
         state.flatMap {
             $0.end.identity == cluster.control.identity && ($0.start...$0.end.page).contains(cluster.end)
@@ -99,19 +99,19 @@ package struct HeldLog {
         try VolumeRecords(paths: paths).write(record)
     }
 
-    /// Passes over a batch that answers another position than the present one.
+    /// Appends a batch of log pages. Ignores a batch that doesn't start at the current position.
     ///
-    /// - Parameter lineages: the home's; empty where the batch brings nothing new, or comes from an earlier release.
+    /// - Parameter lineages: the home host's lineages. Empty if the batch has nothing new, or comes from an earlier release.
     func append(_ batch: LogBatch, lineages: [String: Lineage] = [:]) throws {
         guard var state, var record else { return }
         if !lineages.isEmpty {
-            // The log of a home that was set back must not continue this copy.
+            // Reject the log of a home host whose data was rolled back, because it doesn't continue this copy.
             let continued: [String: Lineage] = record.lineages.filter {
                 !record.hasSeveralParts || lineages[$0.key] != nil
             }
             guard CopyRules.mayDelete(continued, beside: lineages) else { return }
             try DiskSpace.need(batch.pages.count * PostgresLog.pageBytes, at: store.directory)
-            // The home takes the next answer as a confirmation, also of a batch that is passed over.
+            // Store the lineages even if the batch is ignored, because the home host treats the next response as an acknowledgment.
             record.lineages.merge(lineages) { $1 }
             try VolumeRecords(paths: paths).write(record)
         }
@@ -145,7 +145,7 @@ package struct HeldLog {
         try VolumeRecords(paths: paths).write(record)
     }
 
-    /// Whether a page has more than the file has in its place. A page grows into zeros.
+    /// Returns whether `page` has more data than the page stored at `offset`. A log page grows by overwriting its trailing zeros.
     private static func isLonger(_ page: [UInt8], than file: CopiedFile, at offset: Int) -> Bool {
         guard let held = try? file.read(page.count, at: offset), held.prefix(16) == page.prefix(16) else {
             return true
@@ -153,9 +153,9 @@ package struct HeldLog {
         return held != page && (held.lastIndex { $0 != 0 } ?? 0) <= (page.lastIndex { $0 != 0 } ?? 0)
     }
 
-    // MARK: Ending
+    // MARK: Applying and removing the log
 
-    /// Moves the log into a snapshot that is about to become a volume. After a crash it may be done again.
+    /// Moves the log into a snapshot that is about to become a volume. Safe to repeat after a crash.
     func merge(into directory: String) throws {
         if FileStatus(stateFile) != nil, let cluster = try CopiedCluster(in: directory),
             let state = state(continuing: cluster)
@@ -165,7 +165,8 @@ package struct HeldLog {
         remove()
     }
 
-    /// Sets the database's volume aside with the writes that are later than the snapshot, if there are any.
+    /// If the log has writes newer than the snapshot, applies them to a duplicate of the database's volume, and sets that
+    /// duplicate aside.
     func setAside(besides directory: String, of source: String) throws {
         defer { remove() }
         guard FileStatus(stateFile) != nil, let original = try CopiedCluster(in: directory),
@@ -220,9 +221,9 @@ package struct HeldLog {
         store.remove()
     }
 
-    // MARK: The link
+    // MARK: Streaming from the home host
 
-    /// Takes batches from the host that the copy came from, until that host hangs up.
+    /// Receives log batches from the copy's source host until that host disconnects.
     package static func receive(_ volume: String, hasLineages: Bool, over link: HostLink, _ paths: MeshPaths)
         throws
     {

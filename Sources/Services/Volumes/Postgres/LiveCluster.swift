@@ -1,6 +1,6 @@
-// Reads the log of the PostgreSQL cluster in some volumes while its server runs.
+// Reads the write-ahead log of a running PostgreSQL cluster in a set of volumes.
 //
-// The volumes belong to that server, so every name is opened within its directory and no link is followed.
+// The server controls these volumes, so each file is opened relative to its directory, and no symbolic link is followed.
 
 import CLinuxShims
 import Glibc
@@ -10,22 +10,22 @@ import Primitives
 import SystemIO
 
 final class LiveCluster {
-    /// Files beside the cluster are checked before each batch, so there may be only a few.
+    /// The maximum number of files outside the cluster's directory. The limit is low because they are all checked for each batch.
     private static let othersMaximum = 1_000
     private static let depthMaximum = 16
 
     private let volumes: [String]
-    /// A segment that is open stays readable after the server has removed or renamed it.
+    /// The open log segments, which stay readable after the server has removed or renamed them.
     private var segments: [String: CopiedFile] = [:]
     private var identity: [UInt8] = []
 
     // The clusters found by the current survey.
     private var clusters: [CopiedFile] = []
     private var others = 0
-    /// The last change beside the cluster, in milliseconds since 1970.
+    /// The time of the last change to a file outside the cluster, in milliseconds since 1970.
     private var changed = 0
 
-    /// - Parameter volumes: their directories.
+    /// - Parameter volumes: the paths of the volumes' directories.
     init(in volumes: [String]) { self.volumes = volumes }
 
     func batch(from start: LogPosition) -> LogBatch {
@@ -46,9 +46,10 @@ final class LiveCluster {
             return segments[name]
         }
         let found = log.pages(from: start.page, atMost: LogBatch.pagesMaximum)
-        // A checkpoint that has ended meanwhile may have removed a segment, which would look like the log's end.
+        // Check that no checkpoint has completed meanwhile. It may have removed a segment, which would look like the end of the log.
         let isSure = LiveCluster.control(of: clusters[0]) == control
-        // Rows may refer to other files, so the database must not get ahead of them. File times lag by a clock tick.
+        // Send nothing if other files changed since the snapshot, because rows may refer to them. The 20 ms allow for file times
+        // lagging by a clock tick.
         survey()
         guard changed + 20 < start.snapshotTime else { return LogBatch(outcome: .unusable) }
         guard let found else { return LogBatch(outcome: .gap) }
@@ -76,7 +77,7 @@ final class LiveCluster {
         if file.child("global")?.child("pg_control") != nil { return clusters.append(file) }
         var status = stat()
         fstat(file.descriptor, &status)
-        // The marker is written after each snapshot, and changes the change time of a volume's directory.
+        // Use the modification time for a volume's root, because writing its marker after each snapshot updates its change time.
         let time: timespec =
             depth == 0 && status.st_mode & S_IFMT == S_IFDIR ? status.st_mtim : status.st_ctim
         changed = max(changed, time.tv_sec * 1_000 + time.tv_nsec / 1_000_000)
@@ -88,7 +89,7 @@ final class LiveCluster {
         }
     }
 
-    /// The process that `SnapshotWorker` starts for it: answers each position with a batch.
+    /// The entry point of the worker process that `SnapshotWorker` starts. Responds to each log position with a batch.
     static func serve(_ volumes: [String]) throws {
         let cluster = LiveCluster(in: volumes)
         let stream = FramedStream(descriptor: STDIN_FILENO)

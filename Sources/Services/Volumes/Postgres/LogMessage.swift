@@ -1,13 +1,13 @@
-// The messages by which PostgreSQL's log reaches a copy. The holder names a position, and the home answers with a batch.
+// The messages that stream PostgreSQL's log to a copy. The copy's host sends a position, and the home host responds with a batch.
 
 import Primitives
 
-/// The last page that a copy has.
+/// The position of the last log page that a copy has.
 struct LogPosition: Equatable {
-    /// See `PostgresControl`; empty where the copy shows no running server.
+    /// The server run's `PostgresControl.identity`, or empty if the copy doesn't show a running server.
     var identity: [UInt8] = []
     var page = 0
-    /// The moment of the copy's snapshot, in milliseconds since 1970.
+    /// The time of the copy's snapshot, in milliseconds since 1970.
     var snapshotTime: UInt64 = 0
 
     func encoded() -> [UInt8] {
@@ -30,20 +30,20 @@ struct LogBatch: Equatable {
     static let bytesMaximum = pagesMaximum * (PostgresLog.pageBytes + 8) + 1_024
 
     enum Outcome: UInt64 {
-        /// The pages hold all that was committed before `time`.
+        /// The pages contain everything that was committed before `time`.
         case complete
-        /// Further pages wait.
+        /// More pages may remain to be sent.
         case partial
-        /// The log doesn't continue the copy: a segment is gone, or the server was started again.
+        /// The log doesn't continue the copy, because a segment was removed or the server was restarted.
         case gap
-        /// The log can't stand for the volumes now: no server runs, or files beside the cluster have changed.
+        /// The log alone can't bring the copy up to date, because no server is running or files outside the cluster have changed.
         case unusable
     }
 
     var outcome: Outcome
-    /// The position that it answers.
+    /// The requested position at which this batch starts.
     var start = LogPosition()
-    /// In milliseconds since 1970.
+    /// The time at which the batch was read, in milliseconds since 1970.
     var time: UInt64 = 0
     var pages: [[UInt8]] = []
 

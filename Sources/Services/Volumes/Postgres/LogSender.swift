@@ -1,4 +1,4 @@
-// A home's job: sends PostgreSQL's log to one host with a copy, for as long as the server runs.
+// A job on the home host that streams PostgreSQL's write-ahead log to one host with a copy, for as long as the server runs.
 
 import AgentLogic
 import Glibc
@@ -12,7 +12,7 @@ import Workloads
 package struct LogSender {
     private static let busySeconds: UInt32 = 1
     private static let idleSeconds: UInt32 = 2
-    /// The interval between the snapshots that close gaps, each of which pauses the server.
+    /// The minimum interval between snapshots taken to close a gap in the log. Each snapshot pauses the server.
     private static let snapshotMilliseconds = 10_000
     private static let checkMilliseconds = 15_000
 
@@ -34,7 +34,7 @@ package struct LogSender {
         return first == nil || group.hasSeveralParts && database(in: group, paths) == nil ? nil : first
     }
 
-    /// The part with the server; nil if several parts have one, since a copy follows one log.
+    /// Returns the part of `group` that runs PostgreSQL. Returns nil unless exactly one part does, because a copy follows only one log.
     private static func database(in group: VolumeGroup, _ paths: MeshPaths) -> VolumeGroup? {
         let found: [VolumeGroup] = group.parts.filter {
             VolumeWriters(of: $0.volumes, in: paths).processes().contains(where: isServer)
@@ -47,7 +47,7 @@ package struct LogSender {
         return ["postgres\n", "postmaster\n"].contains { name.elementsEqual($0.utf8) }
     }
 
-    /// Notes a failure in the volumes' records, until the next snapshot is copied.
+    /// Streams the log. A failure is stored in the volumes' records until the next snapshot is copied.
     package func run() throws {
         do { try CommandError.at(host, follow) } catch {
             guard LogSender.isServer(server) else { return }
@@ -82,7 +82,7 @@ package struct LogSender {
                 guard let (group, view) = try current() else { return }
                 checksAt = MonotonicTime.awakeMilliseconds() + LogSender.checkMilliseconds
                 if needsSnapshot {
-                    // `renew` records its own failure.
+                    // Ignore errors, because `renew` records its own failure.
                     _ = try? CopySender.renew(group, in: view, tries: 1, paths)
                     snapshotAt = MonotonicTime.awakeMilliseconds() + LogSender.snapshotMilliseconds
                 }
@@ -101,7 +101,7 @@ package struct LogSender {
         }
     }
 
-    /// The service and the hosts as they are now; nil where this job is no longer wanted.
+    /// Returns the current state of the volume group and the hosts, or nil if this job is no longer needed.
     private func current() throws -> (VolumeGroup, VolumeView)? {
         guard let domain = DomainHosts.ofVolumes(paths),
             let now = try domain.groups().first(where: {

@@ -1,27 +1,27 @@
-// The write-ahead log of a PostgreSQL cluster, read page by page.
+// Reads the write-ahead log of a PostgreSQL cluster page by page.
 //
 // Theory of operation
 //
-//   The log is a row of segment files. Each page begins with its own position, which tells a written page from the zeros
-//   and old pages of a new or recycled segment. Pages are written in order and only grow, so a page is final once a later
-//   one has been seen. A segment may end early; the log then goes on in the next one.
+//   The log is a sequence of segment files. Each page's header has its own position, which distinguishes a written page from
+//   the zeros and stale pages of a new or recycled segment. Pages are written in order and only grow, so a page is final
+//   once a later page has been seen. A segment may end early, in which case the log continues in the next segment.
 
 import Glibc
 import HostSupport
 import Identity
 import Primitives
 
-/// The facts of `global/pg_control` and `postmaster.pid` that the log depends on. Pure.
+/// The fields of `global/pg_control` and `postmaster.pid` that are needed to read the write-ahead log.
 struct PostgresControl: Equatable {
     static let bytesRead = 232
 
-    /// The same for one run of one server: no other run writes the same log.
+    /// Identifies one run of one server. No other run writes the same log.
     let identity: [UInt8]
     let timeline: UInt32
     let checkpoint: Int
     let segmentBytes: Int
 
-    /// Nil unless a server of version 12 or later runs as a primary, and logs all its changes.
+    /// Returns nil unless the files show a running primary of version 12 or later that logs all its changes.
     init?(control: [UInt8], pidFile: [UInt8]) {
         guard control.count >= PostgresControl.bytesRead else { return nil }
         func field<Value: BitwiseCopyable>(_ offset: Int) -> Value {
@@ -29,10 +29,10 @@ struct PostgresControl: Equatable {
         }
         let (state, level): (UInt32, UInt32) = (field(16), field(172))
         let (pageBytes, segmentBytes): (UInt32, UInt32) = (field(224), field(228))
-        // The process, the directory and the time of the start.
+        // The first three lines of `postmaster.pid` are the process id, the data directory and the start time.
         let run = pidFile.split(separator: UInt8(ascii: "\n")).prefix(3)
         (timeline, checkpoint, self.segmentBytes) = (field(48), field(32), Int(segmentBytes))
-        // The server keeps this number to test its floats. Here it proves that the fields lie where they are expected.
+        // PostgreSQL stores 1234567.0 to check its float format. Here it verifies that the fields are at the expected offsets.
         guard field(208) == 1_234_567.0 as Double, state == PostgresControl.inProduction, level > 0,
             pageBytes == PostgresLog.pageBytes, segmentBytes.nonzeroBitCount == 1,
             (1 << 20...1 << 30).contains(segmentBytes), (0..<1 << 60).contains(checkpoint), run.count == 3
@@ -58,19 +58,19 @@ struct PostgresLog {
     /// Opens a segment by its number.
     let segment: (Int) -> CopiedFile?
 
-    /// The position that a page claims to have.
+    /// Returns the log position stored in a page's header.
     static func position(of page: some Collection<UInt8>) -> Int? {
         let head = Array(page.prefix(16))
         return head.count < 16
             ? nil : head.withUnsafeBytes { $0.loadUnaligned(fromByteOffset: 8, as: Int.self) }
     }
 
-    /// The page that follows a written one, unless the log ends there.
+    /// Returns the position of the written page that follows `position`, or nil at the end of the log.
     private func page(after position: Int) -> Int? {
         let next = position + PostgresLog.pageBytes
         let nextSegment = (position / control.segmentBytes + 1) * control.segmentBytes
         if isWritten(next) { return next }
-        // The segment may have been filled meanwhile.
+        // Check `next` again before skipping to the next segment, because the current segment may have been filled meanwhile.
         return !isWritten(nextSegment) ? nil : isWritten(next) ? next : nextSegment
     }
 
@@ -91,9 +91,9 @@ struct PostgresLog {
         return position
     }
 
-    /// The pages from `start` on. The first is sent again since it may have grown.
+    /// Returns the log pages from `start` on, including the page at `start`, which may have grown since it was sent.
     ///
-    /// - Returns: nil where some are gone, because the server has removed or recycled their segment.
+    /// - Returns: nil if pages are missing because the server has removed or recycled their segment.
     func pages(from start: Int, atMost limit: Int) -> (pages: [[UInt8]], isComplete: Bool)? {
         var positions = [start]
         while positions.count <= limit, let next = page(after: positions[positions.count - 1]) {
@@ -101,11 +101,11 @@ struct PostgresLog {
         }
         let isComplete = positions.count <= limit
         let pages = positions.prefix(limit).map { read(PostgresLog.pageBytes, at: $0) }
-        // A recycled segment is overwritten from its first page on, and would seem to end early.
+        // Check each segment's first page, because a recycled segment is overwritten from its start and would appear to end early.
         let firstPages = Set(positions.map { $0 - $0 % control.segmentBytes })
         guard zip(pages, positions).allSatisfy({ PostgresLog.position(of: $0) == $1 }),
             firstPages.allSatisfy(isWritten),
-            // The log reaches the last checkpoint at least, or the next segment is missing.
+            // A complete log must reach the last checkpoint. If it doesn't, the next segment is missing.
             !isComplete || positions[positions.count - 1] + PostgresLog.pageBytes > control.checkpoint
         else { return nil }
         return (pages, isComplete)

@@ -7,10 +7,11 @@ import SystemIO
 import Workloads
 
 extension FileArchive {
-    /// The variables of an exported project. It is no part of any archive, so that an export applies as the same files.
+    /// The name of the file with an exported project's variables. It is excluded from archives, so that applying an export yields
+    /// the same archive.
     package static let exportedVariablesName = "mesh-applied.env"
 
-    /// Why a directory can't be packed; nil where it can. No file is read for that.
+    /// Returns the reason why `directory` can't be archived, or nil if it can. Reads no file contents.
     package static func obstacle(in directory: String) -> String? {
         guard FileStatus(directory) != nil else { return nil }
         do { _ = try list(directory) } catch { return error.what }
@@ -24,7 +25,7 @@ extension FileArchive {
             })
     }
 
-    /// Stops at the limits, so that a library of films costs no time.
+    /// Lists the directory recursively. Throws as soon as a count or size limit is exceeded, so that huge directories fail fast.
     private static func list(_ top: String) throws(CommandError) -> [(path: String, status: stat)] {
         func refusal(_ reason: String) -> CommandError { CommandError(reason, fix: "see mesh plan") }
         guard access(top, R_OK | X_OK) == 0 else { throw refusal("it can't be read") }
@@ -57,16 +58,16 @@ extension FileArchive {
         return found
     }
 
-    /// Writes entries below a directory that exists. Of two with one path the first counts. Links come last, so that nothing is
-    /// written through one.
+    /// Writes `entries` into an existing directory. If two have the same path, the first wins. Links are created last, so that
+    /// nothing is written through a link.
     ///
-    /// - Parameter keepsModes: whether the group and others keep their permission to write.
+    /// - Parameter keepsModes: whether to preserve the write permissions of the group and of others.
     package static func write(_ entries: [Entry], into top: String, keepsModes: Bool = false)
         throws(FileError)
     {
         let mask: mode_t = umask(0o022)
         defer { umask(mask) }
-        // Strings would take two names for one if they differ only in their Unicode normalization.
+        // Compare paths as bytes, because `String` treats names that differ only in Unicode normalization as equal.
         var written: Set<[UInt8]> = []
         var links: [Entry] = []
         for entry in entries {
@@ -83,7 +84,7 @@ extension FileArchive {
                 try FileBytes.create(path, with: entry.content, isDurable: false, mode: entry.mode)
             }
             if keepsModes { chmod(path, entry.mode | (entry.kind == .directory ? 0o700 : 0)) }
-            // An ordinary user can't give files away.
+            // Set the owner only as root, because other users can't change a file's owner.
             if entry.user != 0 || entry.group != 0, geteuid() == 0 { lchown(path, entry.user, entry.group) }
         }
         for link in links {
@@ -96,16 +97,17 @@ extension FileArchive {
 }
 
 extension FileArchive.Entry {
-    /// A regular file, also behind a link; nil for anything else.
+    /// Reads a regular file, following symbolic links. Returns nil for any other file type.
     package init?(file location: String, as path: String) throws(CommandError) {
         var status = stat()
         guard stat(location, &status) == 0, status.st_mode & S_IFMT == S_IFREG else { return nil }
         try self.init(at: location, as: path, status)
     }
 
-    /// A file, a directory or a link; nil for anything else.
+    /// Reads a file, directory or symbolic link. Returns nil for any other file type.
     ///
-    /// - Parameter isExact: whether the entry has the owner and all permissions, as the first files of a writable bind need.
+    /// - Parameter isExact: whether to preserve the owner and all permissions, as needed for the initial files of a writable bind
+    ///   mount.
     package init?(at location: String, as path: String, followsLink: Bool, isExact: Bool = false)
         throws(CommandError)
     {
@@ -119,7 +121,7 @@ extension FileArchive.Entry {
     }
 
     fileprivate init(at location: String, as path: String, _ status: stat) throws(CommandError) {
-        // Checkouts differ in their umasks, and nobody writes to these files.
+        // Drop the write permissions of group and others, because checkouts differ in their umasks and these files are never written.
         self.init(path: path, kind: .directory, mode: status.st_mode & 0o755)
         switch status.st_mode & S_IFMT {
         case S_IFLNK:

@@ -1,4 +1,4 @@
-// Files of a project in one canonical encoding, without times, so that every checkout gives the same digest.
+// A project's files in a canonical encoding without timestamps, so that every checkout yields the same digest.
 
 import Identity
 import Primitives
@@ -8,14 +8,15 @@ package struct FileArchive: Equatable {
     package struct Entry: Equatable {
         package enum Kind: UInt64 { case file, directory, link }
 
-        /// Below the archive's top.
+        /// The path relative to the archive's root.
         package var path: String
         package var kind: Kind
         package var mode: UInt32
-        /// Both are 0 unless another user than the applying one needs the owner's rights to read it.
+        /// The owner's user id. This and `group` are 0 unless the file isn't world-readable and belongs to someone other than the
+        /// applying user.
         package var user: UInt32 = 0
         package var group: UInt32 = 0
-        /// A link's target, too.
+        /// The file's contents, or the target of a symbolic link.
         package var content: [UInt8] = []
 
         package init(path: String, kind: Kind, mode: UInt32, content: [UInt8] = []) {
@@ -26,24 +27,25 @@ package struct FileArchive: Equatable {
         }
     }
 
-    /// The facts about the files of one `mesh apply`.
+    /// Metadata about the `mesh apply` command whose files the archive contains.
     package struct Source: Equatable {
-        /// Only a host that may operate all of them gets the archive.
+        /// The applied workloads. Only a host that may operate all of them receives the archive.
         package var workloads: [String] = []
-        /// The project's directory below the top; empty for the top itself.
+        /// The project's directory relative to the archive's root, or empty for the root itself.
         package var directory = ""
-        /// The words after `mesh apply`.
+        /// The command-line arguments of `mesh apply`.
         package var arguments: [String] = []
-        /// The whole paths that the files spell out: the project's own directory, and files outside of it.
+        /// The absolute paths that appear in the files: the project's own directory, and files outside it.
         package var fixedPaths: [String] = []
-        /// Hosts that may run one service know the digest, and could test guesses of the other services' passwords against it.
+        /// A salt for the digest. Without it, a host that may run only one service could use the digest to test guesses of other
+        /// services' passwords.
         package var salt: [UInt8] = []
 
         package init() {}
     }
 
     package var entries: [Entry]
-    /// Nil in the archive of a directory that is mounted.
+    /// The metadata of the apply, or nil in the archive of a mounted directory.
     package var source: Source?
 
     package init(_ entries: [Entry], source: Source? = nil) {
@@ -91,9 +93,9 @@ package struct FileArchive: Equatable {
 }
 
 extension Limits {
-    /// Of one directory that travels, and of the files of one `mesh apply`.
+    /// The maximum total size of a directory that is distributed to other hosts, and of the files of one `mesh apply`.
     package static let projectBytesMaximum = 64 << 20
     package static let projectFilesMaximum = 10_000
-    /// The contents, and a path of the greatest length for each file.
+    /// The maximum size of an encoded archive: the contents, plus room for a maximum-length path for each file.
     static let projectArchiveBytesMaximum = projectBytesMaximum + projectFilesMaximum * 2 * 4_200
 }

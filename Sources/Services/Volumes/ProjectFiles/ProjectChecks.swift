@@ -1,4 +1,4 @@
-// The findings of `mesh check` about project files: where they lie on one host alone, and where that host is gone.
+// The findings of `mesh check` about applied project files, such as files stored on only one host, or applied on an unreachable host.
 
 import AgentLogic
 import HostClient
@@ -45,7 +45,7 @@ package enum ProjectChecks {
         return found
     }
 
-    /// Lines for `mesh ps`.
+    /// Returns the notes that `mesh ps` prints about projects that were applied on a host that is now unreachable.
     package static func notes(_ paths: MeshPaths) -> String {
         guard let view = try? DomainHosts.ofVolumes(paths)?.volumeView(),
             !view.hosts.allSatisfy(\.isAlive) || !view.list.formerHosts.isEmpty

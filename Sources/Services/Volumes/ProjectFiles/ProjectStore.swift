@@ -8,7 +8,7 @@ import SystemIO
 import Workloads
 
 package struct ProjectStore {
-    /// An archive comes before its order, which may take so long to follow.
+    /// How long an unreferenced archive is retained, because an archive arrives before the order that refers to it.
     private static let graceSeconds = 300
     private let paths: MeshPaths
 
@@ -18,7 +18,7 @@ package struct ProjectStore {
         digest.isArchiveDigest && FileStatus(paths.projectArchive(digest)) != nil
     }
 
-    /// Nil where it isn't here. A damaged archive is removed, so that it is fetched again.
+    /// Returns the archive's bytes, or nil if this host doesn't have it. A damaged archive is deleted, so that it is fetched again.
     package func bytes(of digest: String) -> [UInt8]? {
         guard digest.isArchiveDigest,
             let bytes = FileBytes.read(paths.projectArchive(digest), limit: Limits.projectArchiveBytesMaximum)
@@ -32,7 +32,8 @@ package struct ProjectStore {
         bytes(of: digest).flatMap { try? FileArchive(canonical: $0) }
     }
 
-    /// Stores an archive, and unpacks that of a directory. Neither has its name before it is whole and on the disk.
+    /// Stores an archive, and also unpacks it if it is a mounted directory's. Both get their final names only once complete and
+    /// synced to disk.
     package func keep(_ bytes: [UInt8], as digest: String) throws(CommandError) {
         let location: String = paths.projectArchive(digest)
         guard FileArchive.digest(of: bytes) == digest, let archive = try? FileArchive(canonical: bytes) else {
@@ -56,14 +57,14 @@ package struct ProjectStore {
     private func unpack(_ archive: FileArchive, by draft: String, to tree: String) throws(FileError) {
         try Directory.make(draft, parentMode: 0o700)
         try FileArchive.write(archive.entries, into: draft)
-        // Another process may have been first, with the same files.
+        // Accept a failed rename if the tree exists, because another process may have unpacked the same files first.
         guard chmod(draft, 0o755) == 0, Durable.syncDisk(of: draft),
             Durable.rename(draft, to: tree) || FileStatus(tree) != nil
         else { throw FileError(tree, call: "rename") }
         try removeTree(draft)
     }
 
-    /// The specs that may need files: those of standing and former orders, and of this host's instances.
+    /// The specs that may refer to archives: those of current and previous orders, and those of this host's instances.
     package var specs: [WorkloadSpec] {
         StoredOrders.versions(in: paths)
             + FileBytes.names(in: paths.managedDirectory).flatMap { namespace in
@@ -74,9 +75,10 @@ package struct ProjectStore {
             }
     }
 
-    /// Removes the archives that no spec names.
+    /// Removes the archives that no spec refers to.
     ///
-    /// - Parameter ended: specs that were just replaced or removed, whose archives can't be waiting for an order.
+    /// - Parameter ended: specs that were just replaced or removed. Their archives get no grace period, because they aren't
+    ///   awaiting an order.
     package func sweep(after ended: [WorkloadSpec] = []) {
         let names: [String] = FileBytes.names(in: paths.projectsDirectory)
         guard !names.isEmpty else { return }
@@ -94,7 +96,7 @@ package struct ProjectStore {
             guard isDraft ? isOld : !used.contains(digest) && (isOld || over.contains(digest)) else {
                 continue
             }
-            // A tree that is half removed mustn't pass for a whole one.
+            // Rename before deleting, so that a partly deleted tree isn't mistaken for a complete one.
             let aside: String = "\(paths.projectArchive(digest)).gone"
             _ = try? removeTree(rename(path, aside) == 0 ? aside : path)
         }

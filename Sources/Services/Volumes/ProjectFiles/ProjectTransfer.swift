@@ -1,10 +1,10 @@
-// Archives of project files on their way between hosts.
+// Transfers archives of project files between hosts.
 //
 // Theory of operation
 //
-//   An archive has the readers of an order. A directory's goes to hosts that may run or operate one of its workloads, and the
-//   applied files to those that may operate all of theirs. `mesh apply` offers new archives, and an agent asks for those that it has
-//   missed. A signed order names each by its digest, so no host can pass other files off.
+//   Access to an archive follows access to its orders. A mounted directory's archive goes to hosts that may run or operate
+//   one of its workloads, and the applied files go to hosts that may operate all their workloads. `mesh apply` pushes new
+//   archives, and an agent fetches any that it missed. Signed orders refer to archives by digest, so no host can forge them.
 
 import AgentLogic
 import HostClient
@@ -25,7 +25,7 @@ package struct ProjectTransfer {
         store = ProjectStore(paths)
     }
 
-    /// The other hosts that answer, and whose release keeps project files.
+    /// Returns the other reachable hosts whose release supports project files.
     private func others() throws -> [HostStatus] {
         guard let domain = DomainHosts.ofVolumes(paths), let own = ImageHost.ownName(paths) else { return [] }
         return try domain.all().filter(\.isAlive).map(\.hostStatus).filter {
@@ -39,7 +39,9 @@ package struct ProjectTransfer {
             paths)
     }
 
-    /// - Parameter workloads: those that mount it, if it is a directory's archive.
+    /// Returns the archive if this host has it and `peer` may read it.
+    ///
+    /// - Parameter workloads: for a directory's archive, the workloads that mount it.
     private func bytes(
         of digest: String, for peer: HostPeer, mountedBy workloads: @autoclosure () -> [String]
     ) -> [UInt8]? {
@@ -52,9 +54,9 @@ package struct ProjectTransfer {
         return mayRead ? bytes : nil
     }
 
-    // MARK: The agent
+    // MARK: Serving and fetching archives
 
-    /// Nil for a request about another subject.
+    /// Handles a request for, or an offer of, project files. Returns nil for any other request.
     package func answer(_ request: HostMessage, over link: HostLink) throws -> HostMessage? {
         switch request {
         case .projectFiles(let digest):
@@ -80,7 +82,7 @@ package struct ProjectTransfer {
         }
     }
 
-    /// Fetches the archives of all orders, as far as this host may have them.
+    /// Fetches the missing archives of all orders, except those that this host isn't authorized to have.
     package func fetchMissing() throws {
         let standing = Set(StoredOrders.specs(in: paths).values.flatMap(\.archives))
         let specs: [WorkloadSpec] = store.specs
@@ -88,14 +90,14 @@ package struct ProjectTransfer {
         let foreign = Set(
             specs.filter { domain?.mayOperate($0.workload) != true }.compactMap(\.appliedSource?.digest))
         let missing: Set<String> = try fetch(Set(specs.flatMap(\.archives)).subtracting(foreign))
-        // Nothing waits for the files of a former order.
+        // Fail only for the archives of current orders, because nothing waits for those of previous orders.
         guard let digest = missing.intersection(standing).min() else { return }
         throw CommandError(
             "no reachable host provided the project files \(digest.prefix(12))",
             fix: "apply its project again")
     }
 
-    /// - Returns: the digests that no host has given.
+    /// Fetches the archives from other hosts, and returns the digests that no host provided.
     package func fetch(_ digests: Set<String>) throws -> Set<String> {
         var missing: Set<String> = digests.filter { !store.has($0) }
         let hosts: [String] = missing.isEmpty ? [] : try others().map(\.host)
@@ -117,14 +119,14 @@ package struct ProjectTransfer {
         return missing
     }
 
-    // MARK: mesh apply
+    // MARK: Pushing archives for `mesh apply`
 
-    /// Gives archives to the hosts that may have them.
+    /// Sends archives to the hosts that are authorized to have them.
     ///
     /// - Parameters:
-    ///   - archives: the workloads of each digest.
-    ///   - isForManagers: the first host that operates all the workloads is enough.
-    /// - Returns: why hosts that should have them don't.
+    ///   - archives: the workloads that use each archive, by digest.
+    ///   - isForManagers: whether to stop after the first successful host that may operate all the workloads.
+    /// - Returns: an error message for each failed transfer.
     package func offer(_ archives: [String: [WorkloadName]], isForManagers: Bool) -> [String] {
         do {
             let names: [WorkloadName] = archives.values.flatMap { $0 }

@@ -1,10 +1,10 @@
-// The snapshots of one move. Data has to be able to leave a full disk, and a service that is too busy for a pause.
+// Takes the snapshots for moving volumes, even if the disk is full or the service is too busy to pause.
 //
 // Theory of operation
 //
-//   A move begins with ordinary snapshots. Once one fails, it keeps only an index, outside of the volumes' disk, and sends from
-//   the volumes themselves. While the service runs, that gives drafts: the other host keeps their new files for the last pass,
-//   and its copy stays as it is.
+//   A move begins with ordinary snapshots. After one fails, it stores only an index, outside the volumes' disk, and sends
+//   blocks directly from the volumes. While the service runs, these snapshots are inconsistent drafts: the other host
+//   retains their new files for the last pass, but leaves its copy unchanged.
 
 import Workloads
 
@@ -15,13 +15,15 @@ package final class MoveSource {
 
     deinit { live?.remove() }
 
-    /// - Parameter all: the group's volumes, including those that don't exist yet.
+    /// Takes the move's next snapshot.
+    ///
+    /// - Parameter all: all the group's volumes, including those that don't exist yet.
     func snapshot(of volumes: [String], among all: [String], tries: Int, _ paths: MeshPaths) throws
         -> Snapshot?
     {
         if live == nil, let own = try? SnapshotStore(.own, of: all, in: paths) {
             if let snapshot = try? Snapshot(of: volumes, in: own, tries: tries, paths) { return snapshot }
-            // The move's receipt goes there.
+            // Recreate the store's directory, because the move's receipt is written there.
             try? own.make()
         }
         let store = try live ?? SnapshotStore(.live, of: all, in: paths)

@@ -1,17 +1,17 @@
-// The files that the writers of a volume have open for writing. No event reports a write by AIO before its file is closed.
+// Finds the files that a volume's programs have open for writing. No event reports an AIO write until its file is closed.
 
 import Glibc
 import HostSupport
 
 enum OpenFiles {
-    /// Their inode numbers; nil where the kernel doesn't tell, as before Linux 5.14.
+    /// Returns the inodes that `processes` have open for writing, or nil if the kernel doesn't report them, as before Linux 5.14.
     ///
-    /// - Parameter mounts: the ids of the mounts whose files count; nil for all.
+    /// - Parameter mounts: the ids of the mounts to consider, or nil for all.
     static func written(by processes: [pid_t], onMounts mounts: Set<UInt64>? = nil) -> Set<UInt64>? {
         var inodes: Set<UInt64> = []
         var buffer = [CChar](repeating: 0, count: 256)
         for process in processes {
-            // `fd` belongs to the program's user, who may be a subordinate id; `fdinfo` is open to its debugger.
+            // Use `fdinfo`, which is readable with ptrace access. `fd` belongs to the program's user, which may be a subordinate id.
             let directory = open("/proc/\(process)/fdinfo", O_RDONLY | O_DIRECTORY | O_CLOEXEC)
             guard directory >= 0 else {
                 if errno == ENOENT || errno == ESRCH || hasEnded(process) { continue }

@@ -1,11 +1,11 @@
-// Stops the programs that write to some volumes, for less than a second or than their `pause:`.
+// Pauses the programs that write to a set of volumes, for less than one second or their configured `pause:`.
 //
 // Theory of operation
 //
-//   A child process attaches to each of their threads as a debugger would, and does nothing else. The kernel lets them go on
-//   when that child ends, however it ends: no crash of mesh leaves a database frozen. The programs get no signal, and their
-//   sidecars run on, so callers only wait. This needs neither root nor a control group, since a user may trace the
-//   processes of the user namespaces that they have made.
+//   A child process attaches to each of their threads like a debugger, and does nothing else. The kernel resumes the threads
+//   when that child exits for any reason, so a crash of mesh can't leave a database frozen. The programs receive no signal,
+//   and their sidecars continue to run, so callers merely wait. This needs neither root nor a control group, because a user
+//   may trace the processes in the user namespaces that they created.
 
 import CLinuxShims
 import Glibc
@@ -15,20 +15,20 @@ import SystemIO
 import Workloads
 
 struct ProgramPause {
-    /// Leaves a tenth of a second for the programs to go on.
+    /// Returns the usable time of a pause limited to `seconds`, which reserves 100 ms for the programs to resume.
     static func milliseconds(within seconds: Int) -> Int { seconds * 1_000 - 100 }
 
     /// The kernel functions in which the parent of a `vfork` waits, depending on the kernel's version and build.
     private static let vforkFunctions: Set<String> = ["kernel_clone", "_do_fork", "wait_for_vfork_done"]
 
-    /// By `MonotonicTime.awakeMilliseconds`.
+    /// The time at which the pause must end, on the clock of `MonotonicTime.awakeMilliseconds`.
     let deadline: Int
-    /// The holder locks these files, so that the runner lets the health checks rest.
+    /// The files that the tracing child locks during the pause, which tells the runner to suspend health checks.
     private let marks: [String]
     private let holder: pid_t?
     private let stream: FramedStream
 
-    /// Nil where some thread didn't stop in time.
+    /// Pauses the programs. Returns nil if a thread didn't stop in time.
     init?(_ writers: VolumeWriters, seconds: Int, _ paths: MeshPaths) throws {
         guard FileStatus("/proc/self/task/\(getpid())/children") != nil else {
             throw CommandError(
@@ -56,7 +56,7 @@ struct ProgramPause {
             fix: "detach any debugger, and set the sysctl kernel.yama.ptrace_scope below 3")
     }
 
-    /// - Returns: whether the programs have stayed paused until now.
+    /// Resumes the programs, and returns whether they stayed paused until now.
     func end() -> Bool {
         shutdown(stream.descriptor, Int32(SHUT_RDWR))
         close(stream.descriptor)
@@ -64,9 +64,9 @@ struct ProgramPause {
         return holder.map { ChildProcess.wait(for: $0, unknown: -1) } == 0
     }
 
-    /// - Returns: the holder's exit code.
+    /// Runs in the child process. Stops all the writers' threads until `stream` closes or `deadline` passes, and returns the exit code.
     private static func hold(_ writers: VolumeWriters, until deadline: Int, _ stream: FramedStream) -> Int32 {
-        // Ctrl-Z must not stop this process, and the programs with it.
+        // Start a new session, so that Ctrl-Z can't suspend this process and leave the programs paused.
         setsid()
         var held: Set<pid_t> = []
         var refusals = 0
@@ -79,14 +79,14 @@ struct ProgramPause {
                 if mesh_hold_thread(thread) == 0 {
                     held.insert(thread)
                 } else if case let code = errno, code != ESRCH, !isOver(thread) {
-                    // A thread in the middle of an exec refuses for a moment.
+                    // Tolerate a few failures, because attaching to a thread fails briefly during an exec.
                     refusals += 1
                     guard refusals > 20 else { continue }
                     try? stream.send(Array(errorText(code).utf8))
                     return 1
                 }
             }
-            // A thread finishes its system call first. No stop is waited for by wait(2), which would swallow a signal.
+            // Poll until each thread has finished its system call and stopped. Using wait(2) instead could swallow a signal.
             for thread in fresh where held.contains(thread) {
                 while !isStopped(thread), !isOver(thread), MonotonicTime.awakeMilliseconds() < deadline {
                     usleep(200)
@@ -99,8 +99,8 @@ struct ProgramPause {
         return Poll.wait(for: .input(stream.descriptor), milliseconds: left) == .ready ? 0 : 1
     }
 
-    /// A thread in `vfork` can't stop before its child has executed a program, and that child is paused too. Such a thread writes
-    /// nothing, and stops as soon as the call returns.
+    /// Returns whether `thread` is stopped, or is waiting in `vfork`. Such a thread can't stop until its child, which is also
+    /// paused, calls exec. It writes nothing, and stops as soon as the call returns.
     static func isStopped(_ thread: pid_t) -> Bool {
         switch VolumeWriters.state(of: thread) {
         case "t": true

@@ -1,9 +1,9 @@
-// The state of some volumes at one moment, as a loss of power would leave it: every database starts from that.
+// A crash-consistent snapshot of a set of volumes: the state that a power loss would leave, from which databases can recover.
 //
 // Theory of operation
 //
-//   The volumes are copied while their programs run. Then the programs pause, and what has changed meanwhile is copied to
-//   the same disk. A try that takes too long is dropped. Where a pass finds no change at all, nothing is paused.
+//   The volumes are copied while their programs run. Then the programs are paused, and the changes made meanwhile are copied
+//   to the same disk. An attempt that takes too long is abandoned. If a pass finds no change at all, nothing is paused.
 
 import Glibc
 import HostSupport
@@ -12,26 +12,27 @@ import SystemIO
 import Workloads
 
 struct Snapshot {
-    /// The programs can't be paused for long enough.
+    /// The error if the changed files can't be read within the pause limit.
     static let tooBusy = CommandError(
         "the volume's files change too fast to be read within the pause limit",
         fix: "try again at a quieter time, or raise the one-second limit, for example with pause: 30s")
 
     let store: SnapshotStore
-    /// The moment that it shows.
+    /// The point in time that the snapshot represents.
     private(set) var time = WallTime.current()
     private(set) var pauseMilliseconds = 0
-    /// Reads the blocks where the store is `live`, and so has none.
+    /// The session that reads blocks directly from the volumes if the store is `live`, and so holds no file contents.
     private(set) var liveReader: ScanSession?
-    /// Whether programs write to the files of a `live` store, which then shows no single moment.
+    /// Whether this is a `live` snapshot of volumes that programs are writing to, and so isn't consistent.
     private(set) var isDraft = false
-    /// Whether it is the same as the store's last one.
+    /// Whether the snapshot is identical to the store's previous snapshot.
     private(set) var isUnchanged = true
 
+    /// Takes a snapshot. Returns nil if every attempt exceeded the pause limit.
+    ///
     /// - Parameters:
-    ///   - volumes: as `NAMESPACE/NAME`.
-    ///   - tries: how often the programs may be paused.
-    /// - Returns: nil where each try took too long.
+    ///   - volumes: the volumes' names, as `NAMESPACE/NAME`.
+    ///   - tries: the maximum number of times that the programs may be paused.
     init?(of volumes: [String], in store: SnapshotStore, tries: Int, _ paths: MeshPaths) throws {
         self.store = store
         var isWhole = false
@@ -56,12 +57,13 @@ struct Snapshot {
                 isWhole = try take(volumes, worker, paths)
             }
             overrun = worker.overrun
-            // A pass that was cut short has left no index that fits the files. An overrun has had no such pass.
+            // Run another pass, because an interrupted pass leaves an index that doesn't match the files. After a predicted
+            // overrun, no pass was interrupted.
             if !isWhole, overrun == nil { _ = try worker.pass(VolumeWriters(of: volumes, in: paths)) }
             try worker.save()
             obstacle = worker.obstacle
         } catch {
-            // The snapshot itself may be filling the disk.
+            // Remove the snapshot on failure, because it may be what is filling the disk.
             store.remove()
             throw error
         }
@@ -73,7 +75,7 @@ struct Snapshot {
             fix: obstacle.fix)
     }
 
-    /// - Returns: whether no program has written meanwhile.
+    /// Scans the volumes without pausing. Returns true if the result is consistent, because no program wrote during the scan.
     private mutating func takeUnpaused(_ volumes: [String], _ worker: ScanSession, _ paths: MeshPaths) throws
         -> Bool
     {
@@ -90,7 +92,7 @@ struct Snapshot {
 
     private mutating func take(_ volumes: [String], _ worker: ScanSession, _ paths: MeshPaths) throws -> Bool
     {
-        // Each pass leaves less for the next one.
+        // Run up to three passes before pausing, because each leaves fewer changes for the next.
         for _ in 0..<3 {
             let generation = VolumeWriters.generation(paths)
             let writers = VolumeWriters(of: volumes, in: paths)
@@ -98,7 +100,7 @@ struct Snapshot {
             time = WallTime.current()
             if try worker.pass(writers) == .same { return true }
             isUnchanged = false
-            // Without a writer there is no time limit, and one pass is enough.
+            // If no program is writing, a single pass is consistent and no pause is needed.
             if writers.launches.isEmpty, VolumeWriters.generation(paths) == generation { return true }
             if MonotonicTime.awakeMilliseconds() - begin < 200 { break }
         }
@@ -116,7 +118,7 @@ struct Snapshot {
         time = WallTime.current()
         let processes = Set(writers.processes())
         let outcome = Result { try worker.pass(writers, until: pause.deadline) }
-        // A program that has begun meanwhile wasn't paused.
+        // Check that no program or process started during the pause, because it wouldn't have been paused.
         let isAlone =
             VolumeWriters(of: volumes, in: paths) == writers && processes.isSuperset(of: writers.processes())
         let hasHeld = pause.end()

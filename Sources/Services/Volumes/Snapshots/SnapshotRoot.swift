@@ -1,10 +1,10 @@
-/// A volume as a snapshot reads it.
+/// The name and path of a volume to include in a snapshot.
 struct SnapshotRoot: Equatable {
-    /// The extended attribute that identifies a volume. It belongs to the host, so snapshots leave it out.
+    /// The name of the extended attribute that identifies a volume. Snapshots omit it, because it is specific to the host.
     static let marker = "user.mesh.volume"
 
     /// The volume's name, without its namespace.
     let name: String
-    /// A directory, a regular file, or a link to one of them.
+    /// The path of the volume: a directory, a regular file, or a symbolic link to either.
     let path: String
 }

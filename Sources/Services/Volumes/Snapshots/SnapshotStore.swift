@@ -1,7 +1,8 @@
-// The directory of one snapshot: a `PagedIndex`, and the content of each file under its node's number.
+// The directory of one snapshot, which contains a `PagedIndex`, and each file's content named by its node id.
 //
-// All of it belongs to mesh's user and has no names, links or modes of the volume's, so that a host can keep another host's
-// snapshot without trusting it. It lies beside the volumes, and becomes one by hard links (`SnapshotUnpacking`).
+// All files belong to mesh's user and carry none of the volume's names, links or modes, so that a host can store another host's
+// snapshot without trusting it. The store is located next to the volumes, and is turned into volumes with hard links
+// (`SnapshotUnpacking`).
 
 import AgentLogic
 import CLinuxShims
@@ -22,20 +23,20 @@ package final class SnapshotStore {
         /// A copy that is becoming a volume, and is never updated again.
         case taken
         case backup
-        /// The index alone of volumes that are moving; see `MoveSource`. It lies in the runtime directory.
+        /// An index without file contents, for volumes that are being moved; see `MoveSource`. Stored in the runtime directory.
         case live
-        /// See `HeldLog`.
+        /// The PostgreSQL log that continues a copy; see `HeldLog`.
         case log
-        /// The lock for taking turns at a backup destination; see `Restic`.
+        /// The lock that serializes access to a backup destination; see `Restic`.
         case repository
     }
 
     let purpose: Purpose
     let directory: String
-    /// Locked for as long as this object lives.
+    /// The descriptor of the store's lock file, which is locked for the lifetime of this object.
     let lock: Int32
 
-    /// Waits until no other process uses the store.
+    /// Opens the store, and blocks until no other process uses it.
     package init(_ purpose: Purpose, of volumes: [String], in paths: MeshPaths) throws {
         self.purpose = purpose
         directory = SnapshotStore.directory(purpose, of: volumes, in: paths)
@@ -53,7 +54,7 @@ package final class SnapshotStore {
 
     static func file(_ node: UInt64, in directory: String) -> String { "\(directory)/files/\(node)" }
 
-    /// Reads the whole index, in pages or as 0.2.0 wrote it.
+    /// Reads the complete index, from either the paged format or the single file that 0.2.0 wrote.
     static func index(_ path: String) throws -> SnapshotIndex {
         let bytes = try FileContent.read(path, atMost: HostMessage.bytesMaximum)
         do {
@@ -64,13 +65,13 @@ package final class SnapshotStore {
         }
     }
 
-    /// False where the snapshot has no file named `pg_control`. It reads only the root of the index.
+    /// Returns false if the snapshot has no file named `pg_control`, and so no PostgreSQL cluster. Reads only the index's root.
     static func mayHoldCluster(_ directory: String) -> Bool {
         guard let bytes = FileBytes.read(directory + "/index"), IndexRoot.isRoot(bytes) else { return true }
         return (try? IndexRoot(canonical: bytes))?.controlFiles != 0
     }
 
-    /// Removes the content that an index doesn't name.
+    /// Deletes the content files for whose node id `isKept` returns false.
     static func sweep(_ directory: String, keeping isKept: (UInt64) -> Bool) {
         for name in FileBytes.names(in: directory + "/files") where UInt64(name).map(isKept) != true {
             unlink("\(directory)/files/\(name)")

@@ -1,5 +1,5 @@
-// Turns a snapshot into volumes again, in its directory `tree`. The files are hard links, so this takes no room and little time,
-// and the snapshot must not be updated afterwards.
+// Turns a snapshot back into volumes, in its subdirectory `tree`. The files are hard links, so this is fast and needs no extra
+// space, but the snapshot must not be updated afterwards.
 
 import CLinuxShims
 import Glibc
@@ -8,12 +8,12 @@ import Images
 import SystemIO
 
 enum SnapshotUnpacking {
-    /// The output of a worker that has synced all entries itself.
+    /// The output with which the worker reports that it has synced each entry itself.
     private static let syncedReport: [UInt8] = Array("synced\n".utf8)
-    /// For more entries, one sync of the whole disk is quicker.
+    /// The maximum number of entries to sync individually. For more, syncing the whole file system is faster.
     private static let singleSyncsMaximum: Int = 256
 
-    /// - Returns: the directory that holds each volume under its name.
+    /// Unpacks the snapshot in `directory`, and returns the directory that contains each volume under its name.
     static func unpack(_ directory: String) throws -> String {
         let script = #"rm -rf -- "$3/tree" && mkdir -- "$3/tree" && exec "$1" "$2" unpack "$3""#
         let run = try UserNamespaceRun.unpack(
@@ -27,7 +27,8 @@ enum SnapshotUnpacking {
         return directory + "/tree"
     }
 
-    /// Runs with the ids of the images. Each name is made again, so that no path leads through a link.
+    /// Creates the tree, running with the images' user ids. Every entry is newly created, so that no path passes through a
+    /// symbolic link.
     static func run(_ directory: String) throws {
         let index = try SnapshotStore.index(directory + "/index")
         let top = Array((directory + "/tree").utf8)
@@ -47,7 +48,8 @@ enum SnapshotUnpacking {
         for (entry, path) in zip(index.entries, paths).reversed() {
             if let node = index.nodes[entry.node] { try describe(path.terminated, as: node, entry) }
         }
-        // Owners and modes need a sync of their own. Links and pipes can't be opened for one.
+        // Sync each entry, so that owners and modes are durable too. If there are links or pipes, which can't be opened for that,
+        // the caller syncs the file system.
         if paths.count <= singleSyncsMaximum,
             index.nodes.values.allSatisfy({ $0.isFile || $0.type == S_IFDIR }),
             paths.allSatisfy(sync)
@@ -71,7 +73,7 @@ enum SnapshotUnpacking {
         for attribute in node.attributes {
             let result = mesh_set_attribute(
                 path, attribute.name.terminated, attribute.value, attribute.value.count)
-            // As tar does on a file system without attributes.
+            // Ignore file systems that don't support extended attributes, as tar does.
             if result < 0, errno != ENOTSUP { try check(result, entry) }
         }
         let (seconds, rest) = Int(truncatingIfNeeded: node.modified).quotientAndRemainder(

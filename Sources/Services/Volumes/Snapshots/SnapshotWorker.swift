@@ -1,17 +1,17 @@
-// `mesh volume-files`: the process that reads and writes the files of volumes, with the ids that their images have.
+// `mesh volume-files`: the worker process that reads and writes volumes' files with their images' user ids.
 
 import Glibc
 import HostSupport
 import SystemIO
 
 package final class SnapshotWorker {
-    /// A hidden subcommand.
+    /// The name of the hidden subcommand that runs the worker.
     package static let subcommand = "volume-files"
 
     let stream: FramedStream
     private var process: pid_t = 0
 
-    /// Starts a worker that ends with this object.
+    /// Starts a worker process, which exits when this object is deinitialized.
     init(_ task: [String]) throws {
         let (own, other) = try FramedStream.pair()
         defer { close(other.descriptor) }
@@ -42,14 +42,14 @@ package final class SnapshotWorker {
         return started
     }
 
-    // MARK: The process itself
+    // MARK: Worker process entry points
 
     package static func run(_ words: [String]) -> Never {
         Confinement.log(Confinement.enterAsVolumeFiles())
         exit(perform(words))
     }
 
-    /// - Returns: the exit code.
+    /// Performs the task that `words` specify, and returns the exit code.
     package static func perform(_ words: [String]) -> Int32 {
         do {
             if words.count == 2, words[0] == "unpack" { try SnapshotUnpacking.run(words[1]) }

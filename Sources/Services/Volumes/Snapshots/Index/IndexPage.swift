@@ -1,9 +1,10 @@
-// The formats of a `PagedIndex`. Pure. All of them may come from another host.
+// The encodings of a `PagedIndex`. All of them may be received from another host, so their decoders validate them.
 
 import Glibc
 import Primitives
 
-/// Rows in the order of their keys. A page holds parts of nodes, and a group the hashes of pages under their last keys.
+/// Index rows, sorted by key. In a page, the values are parts of file nodes. In a group, they are page hashes, keyed by each
+/// page's last key.
 struct IndexPage: Equatable {
     struct Key: Hashable, Comparable {
         let node: UInt64
@@ -21,7 +22,7 @@ struct IndexPage: Equatable {
 
     var rows: [Row] = []
 
-    /// The position of the first row whose key isn't lower.
+    /// Returns the position of the first row whose key is at least `key`.
     func position(from key: Key) -> Int {
         var low = 0
         var high = rows.count
@@ -57,18 +58,18 @@ extension IndexPage {
     }
 }
 
-/// The top of an index. Its hash is the snapshot's digest.
+/// The root of a snapshot's index. Its hash is the snapshot's digest.
 struct IndexRoot: Equatable {
-    /// The node of each volume, by its name.
+    /// The id of each volume's top-level node, by volume name.
     var volumes: [String: UInt64] = [:]
     var nodes: UInt64 = 0
     /// The size of all files.
     var bytes: UInt64 = 0
-    /// The number of nodes named `pg_control`. Without one, a holder needn't search the index for a cluster.
+    /// The number of nodes named `pg_control`. If it is zero, the index needn't be searched for a PostgreSQL cluster.
     var controlFiles: UInt64 = 0
     var groups = IndexPage()
 
-    /// Adds a node to the sums, or takes it out.
+    /// Updates the root's totals for a node that was added or removed.
     mutating func count(_ named: NamedNode, isAdded: Bool) {
         let factor: UInt64 = isAdded ? 1 : .max
         nodes &+= factor
@@ -82,7 +83,7 @@ struct IndexRoot: Equatable {
 extension IndexRoot {
     private static let format: UInt64 = 2
 
-    /// Tells a root from a `SnapshotIndex` by the first item of its array, without reading the rest.
+    /// Returns whether `bytes` encode an `IndexRoot` instead of a whole `SnapshotIndex`, judging only by the array's first item.
     static func isRoot(_ bytes: [UInt8]) -> Bool { bytes.count > 1 && UInt64(bytes[1]) == format }
 
     func encoded() -> [UInt8] {
@@ -110,10 +111,10 @@ extension IndexRoot {
     }
 }
 
-/// A node with its names. A volume's own name is in the `IndexRoot`.
+/// A file's node (its inode), with the directory entries that refer to it. A volume's own name is stored in the `IndexRoot`.
 struct NamedNode: Equatable {
     struct Name: Hashable {
-        /// The directory's node.
+        /// The node id of the parent directory.
         let parent: UInt64
         let name: [UInt8]
     }
@@ -125,7 +126,8 @@ struct NamedNode: Equatable {
 extension NamedNode {
     private static let partBytes = 1_024 * SnapshotIndex.hashBytes
 
-    /// The values of its rows. The first one has all but the hashes beyond the first 1,024.
+    /// Encodes the node as row values. The first has the metadata and up to 1,024 block hashes, and the others have the remaining
+    /// hashes.
     func parts(_ id: UInt64) -> [[UInt8]] {
         var first = node
         var rest: [[UInt8]] = []

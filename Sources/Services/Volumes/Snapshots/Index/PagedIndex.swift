@@ -1,10 +1,10 @@
-// The index of a snapshot as a store keeps it: in pages that are named by their hashes, under groups and a root.
+// A snapshot's on-disk index: a Merkle tree of content-addressed pages, under groups and a root.
 //
 // Theory of operation
 //
-//   The rows are sorted by node, and the rows themselves decide where a page ends. So equal content has equal pages whatever
-//   its history, and a change touches one page, one group and the root. Pages are read when they are needed. The file `index`
-//   holds the root; 0.2.0 wrote a whole `SnapshotIndex` there.
+//   Rows are sorted by node, and page boundaries depend only on the rows. Equal content therefore yields equal pages,
+//   regardless of history, and a change touches one page, one group and the root. Pages are read on demand. The file
+//   `index` holds the root; release 0.2.0 stored a whole `SnapshotIndex` there.
 
 import AgentLogic
 import Glibc
@@ -15,7 +15,7 @@ import Primitives
 import SystemIO
 
 final class PagedIndex {
-    /// A page is missing, or isn't the one that its name promises.
+    /// The error for a page that is missing or doesn't match its hash.
     struct Damaged: Error, CustomStringConvertible {
         let path: String
         var description: String { "the snapshot index file \(path) is damaged" }
@@ -28,12 +28,12 @@ final class PagedIndex {
     private static let cachedPagesMaximum = 512
 
     let directory: String
-    /// Only `volumes` is up to date before a `flush`.
+    /// The index's root. While changes are pending, only its `volumes` is up to date; `flush` updates the rest.
     var root: IndexRoot
-    /// Changes that aren't in the pages yet; nil for a node that is gone.
+    /// The changed nodes that haven't been written to pages yet. A nil value means that the node was deleted.
     private(set) var pending: [UInt64: NamedNode?] = [:]
     private var cache: [[UInt8]: IndexPage] = [:]
-    /// The rows of all groups, once a `flush` has needed them.
+    /// The cached rows of all groups, which reference all pages. Loaded by the first `flush` that needs them.
     private var table: [IndexPage.Row]?
 
     init(_ root: IndexRoot = IndexRoot(), in directory: String) {
@@ -59,7 +59,7 @@ final class PagedIndex {
         return bytes
     }
 
-    /// Leaves an intact page of that name alone, since an index on the disk may need it.
+    /// Writes a page. An existing intact page isn't rewritten, because an index on disk may depend on it.
     func store(_ bytes: [UInt8], as hash: [UInt8]) throws {
         let path = path(of: hash)
         guard FileBytes.read(path, limit: bytes.count) != bytes else { return }
@@ -68,7 +68,7 @@ final class PagedIndex {
         }
     }
 
-    /// The page or group that a row names.
+    /// Loads the page or group that `reference` points to.
     func page(_ reference: IndexPage.Row) throws -> IndexPage {
         if let page = cache[reference.value] { return page }
         guard let page = try? IndexPage(canonical: bytes(of: reference.value)),
@@ -82,7 +82,7 @@ final class PagedIndex {
         return page
     }
 
-    /// The groups and pages that another index lacks.
+    /// Returns the references to the groups and pages that this index has and `other` lacks.
     func references(notIn other: PagedIndex) throws -> (groups: [IndexPage.Row], pages: [IndexPage.Row]) {
         let groups = groups(notIn: other)
         let shared = Set(try other.groups(notIn: self).flatMap { try other.page($0).rows.map(\.value) })
@@ -117,7 +117,7 @@ final class PagedIndex {
         do { return try NamedNode(parts: parts) } catch { throw Damaged(path: directory + "/pages") }
     }
 
-    /// Visits the nodes that are in the pages.
+    /// Calls `body` with each node stored in the pages, ignoring pending changes.
     func forEachNode(_ body: (UInt64, NamedNode) throws -> Void) throws {
         for group in root.groups.rows {
             for reference in try page(group).rows {
@@ -132,7 +132,7 @@ final class PagedIndex {
         }
     }
 
-    /// Calls `body` with each node that differs from an older index's, in the order of their numbers.
+    /// Calls `body` with each node that differs between `older` and this index, in order of node id.
     func forEachChange(
         since older: PagedIndex,
         _ body: (UInt64, _ old: SnapshotIndex.Node?, _ new: SnapshotIndex.Node?) throws -> Void
@@ -152,13 +152,13 @@ final class PagedIndex {
         }
     }
 
-    // MARK: Changing
+    // MARK: Modification
 
     func set(_ id: UInt64, to named: NamedNode?) { pending[id] = .some(named) }
 
-    /// Does nothing without that node.
+    /// Modifies the node `id` with `body`. Does nothing if the node doesn't exist.
     func change(_ id: UInt64, _ body: (inout NamedNode) throws -> Void) throws {
-        // The node leaves `pending` meanwhile, so that its arrays aren't copied.
+        // Remove the node from `pending` during the change, to avoid copy-on-write of its arrays.
         guard var named = try node(id) else { return }
         pending[id] = nil
         defer { pending[id] = .some(named) }
@@ -193,9 +193,9 @@ final class PagedIndex {
         return (pages.dropped + groups.dropped).map(path)
     }
 
-    /// Applies sorted changes to the rows of some pages.
+    /// Applies sorted changes to one level of pages.
     ///
-    /// - Returns: the references to all pages afterwards, the changes among them, and the hashes that have left them.
+    /// - Returns: the new references to all pages, the changes to those references, and the hashes that are no longer referenced.
     private func rewrite(_ references: [IndexPage.Row], _ changes: [Change], level: UInt64) throws
         -> (references: [IndexPage.Row], changes: [Change], dropped: [[UInt8]])
     {
@@ -223,7 +223,7 @@ final class PagedIndex {
         }
         var next = 0
         for (position, reference) in references.enumerated() {
-            // The last page may have ended only for lack of rows.
+            // Rewrite the last page if any changes remain, because it may have ended only for lack of rows and not at a real boundary.
             let isChanged =
                 next < changes.count
                 && (changes[next].key <= reference.key || position == references.count - 1)
@@ -248,7 +248,7 @@ final class PagedIndex {
         return (result, changed.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }, Array(dropped))
     }
 
-    /// A number that looks random, and is the same on all hosts: the last steps of SplitMix64.
+    /// Returns a deterministic pseudo-random hash of `key`, used to choose page boundaries. Uses the final steps of SplitMix64.
     private static func draw(_ key: IndexPage.Key, _ level: UInt64) -> UInt64 {
         var number = key.node &+ (2 &* key.part &+ level &+ 1) &* 0x9e37_79b9_7f4a_7c15
         number = (number ^ (number >> 30)) &* 0xbf58_476d_1ce4_e5b9
@@ -257,10 +257,10 @@ final class PagedIndex {
     }
 }
 
-// MARK: - The whole index
+// MARK: - Conversion to and from `SnapshotIndex`
 
 extension PagedIndex {
-    /// Writes the pages of an index that came whole.
+    /// Converts an unpaged index, and writes its pages.
     convenience init(_ whole: SnapshotIndex, in directory: String) throws {
         self.init(in: directory)
         var nodes = whole.nodes.mapValues { NamedNode(node: $0) }
@@ -275,7 +275,7 @@ extension PagedIndex {
         _ = try flush()
     }
 
-    /// The tree beneath the volumes.
+    /// Builds the unpaged index, with the full directory tree of each volume.
     func whole() throws -> SnapshotIndex {
         var index = SnapshotIndex()
         var children: [UInt64: [(name: [UInt8], node: UInt64)]] = [:]
@@ -296,7 +296,7 @@ extension PagedIndex {
             defer { position += 1 }
             let entry = index.entries[position]
             guard let found = children[entry.node], index.nodes[entry.node]?.type == S_IFDIR else { continue }
-            // A mount can show a directory twice, or within itself.
+            // Don't descend into a directory that is its own ancestor. A mount can make a directory appear twice, or inside itself.
             var above = entry.parent
             while let known = above, index.entries[known].node != entry.node {
                 above = index.entries[known].parent

@@ -1,5 +1,5 @@
 extension SnapshotIndex {
-    /// The index of some volumes, which are given without their namespace.
+    /// Returns the part of the index that covers the given volumes, which are named without their namespace.
     func only(volumes names: [[UInt8]]) -> SnapshotIndex {
         var part = SnapshotIndex()
         var positions: [Int: Int] = [:]
@@ -13,7 +13,7 @@ extension SnapshotIndex {
         return part
     }
 
-    /// The name of the volume that an entry lies in.
+    /// Returns the name of the volume that contains the entry at `position`.
     func volume(ofEntry position: Int) -> [UInt8] {
         var entry: Entry = entries[position]
         while let parent = entry.parent { entry = entries[parent] }

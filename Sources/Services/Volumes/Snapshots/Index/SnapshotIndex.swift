@@ -1,8 +1,8 @@
-// The table of contents of a snapshot: the names, owners and block hashes of all files of some volumes. Pure.
-// Unpacking and hosts of 0.2.0 need it whole, as here; a store keeps it as a `PagedIndex`.
+// A snapshot's table of contents: the names, owners and block hashes of all files in a set of volumes. Unpacking, and hosts that
+// run 0.2.0, need this unpaged form; a store saves it as a `PagedIndex`.
 //
-// An index may come from another host. Its reader accepts only a tree: each name is one path component, and lies in a
-// directory that the index has named before.
+// An index may come from another host, so the decoder accepts only a valid tree: each name is a single path component, and its
+// parent directory appears earlier in the index.
 
 import Glibc
 import Identity
@@ -13,21 +13,22 @@ package struct SnapshotIndex: Equatable {
     static let hashBytes = 16
     static let zeroHash = [UInt8](repeating: 0, count: blockBytes).withUnsafeBytes { hash($0) }
 
-    /// A name in a directory.
+    /// A directory entry, which gives a name to a node.
     struct Entry: Equatable {
-        /// The directory's position among the entries; nil for a volume itself.
+        /// The position of the parent directory in `entries`, or nil for a volume's root.
         let parent: Int?
         let name: [UInt8]
         let node: UInt64
     }
 
-    /// A file, directory, link or pipe. Several entries have the same node where they are hard links.
+    /// A file, directory, symbolic link or pipe. Hard links are several entries that share a node.
     struct Node: Equatable {
         struct Attribute: Equatable {
             let name: [UInt8]
             let value: [UInt8]
 
-            /// Other attributes belong to the host, such as the labels of SELinux.
+            /// Returns whether snapshots include the extended attribute `name`. Other attributes, such as SELinux labels, are
+            /// specific to the host.
             static func isCopied(_ name: [UInt8]) -> Bool {
                 !name.contains(0)
                     && ["user.", "system.posix_acl_", "security.capability"].contains {
@@ -36,11 +37,11 @@ package struct SnapshotIndex: Equatable {
             }
         }
 
-        /// With the bits for its type.
+        /// The file mode, including the file type bits.
         var mode: UInt32 = 0
         var user: UInt32 = 0
         var group: UInt32 = 0
-        /// In nanoseconds since 1970; an earlier time is in two's complement.
+        /// The modification time, in nanoseconds since 1970. Earlier times are stored in two's complement.
         var modified: UInt64 = 0
         var size = 0
         /// The hashes of a file's blocks, or the target of a link.
@@ -54,7 +55,8 @@ package struct SnapshotIndex: Equatable {
         func hash(of block: Int) -> ArraySlice<UInt8> { content[block * hashBytes..<(block + 1) * hashBytes] }
         func length(of block: Int) -> Int { min(blockBytes, size - block * blockBytes) }
 
-        /// The blocks of a file that differ from those of its older node. Zeros behind a file's former end need no writing.
+        /// Returns the blocks that differ from those of `older`. Omits all-zero blocks beyond the old end of the file, which
+        /// needn't be written.
         func changedBlocks(since older: Node?) -> [Int] {
             let old = older.flatMap { $0.isFile ? $0 : nil } ?? Node()
             guard isFile, old.content != content else { return [] }
@@ -64,7 +66,7 @@ package struct SnapshotIndex: Equatable {
         }
     }
 
-    /// Directories stand before their contents.
+    /// The directory entries, with each directory before its contents.
     var entries: [Entry] = []
     var nodes: [UInt64: Node] = [:]
 
@@ -77,7 +79,7 @@ package struct SnapshotIndex: Equatable {
         Array(BLAKE2b.hash(block, key: []).prefix(hashBytes))
     }
 
-    /// Whether this is one component of a path.
+    /// Returns whether `name` is a valid single path component.
     static func isName(_ name: [UInt8]) -> Bool {
         (1...255).contains(name.count) && memchr(name, 0, name.count) == nil
             && memchr(name, 47, name.count) == nil
@@ -132,7 +134,7 @@ extension SnapshotIndex.Node {
         ])
     }
 
-    /// - Parameter moreContent: continues the content in the fields.
+    /// - Parameter moreContent: further bytes to append to the `content` decoded from `fields`.
     init(_ fields: CBORFields, moreContent: [UInt8] = []) throws(CBORError) {
         try self.init(
             mode: fields.integer(1), user: fields.integer(2), group: fields.integer(3),

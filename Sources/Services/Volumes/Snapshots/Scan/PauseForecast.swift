@@ -1,8 +1,8 @@
-// The time that the next pause will need for the files that keep changing.
+// Estimates how long the next snapshot pause will take to read the files that keep changing.
 //
-// Nothing tells a user which blocks of a file have changed, so a pause reads such a file whole. Where that takes too long and
-// the file system can, the pause clones the file instead, and the clone is read afterwards. Clones fragment a file, so they are
-// the last resort.
+// An unprivileged process can't find out which blocks have changed, so the pause reads each such file completely. If that takes
+// too long and the file system supports it, the pause clones the file, and the clone is read afterwards. Cloning fragments a
+// file, so it is the last resort.
 
 import Glibc
 import HostSupport
@@ -10,9 +10,9 @@ import Primitives
 import Workloads
 
 struct PauseForecast {
-    /// The limit of a pause.
+    /// The maximum duration of a pause.
     let milliseconds: Int
-    /// The time that each file took to read, among those that the pause has to read again.
+    /// The last read time of each file that the pause must read again.
     private var reads: [UInt64: (device: dev_t, milliseconds: Int)] = [:]
     private var slowest: (name: String, milliseconds: Int)?
 
@@ -24,9 +24,9 @@ struct PauseForecast {
         if time > slowest?.milliseconds ?? 0 { slowest = (String(decoding: name, as: UTF8.self), time) }
     }
 
-    /// The files that are worth cloning.
+    /// Returns the files that are slow enough to be worth cloning.
     ///
-    /// - Parameter device: the one on which files can be cloned.
+    /// - Parameter device: the device on which files can be cloned, if any.
     func slowFiles(on device: @autoclosure () -> dev_t?) -> Set<UInt64> {
         guard total(besides: []) * 3 >= milliseconds * 2, let device = device() else { return [] }
         return Set(
@@ -37,7 +37,8 @@ struct PauseForecast {
         reads.reduce(0) { cloned.contains($1.key) ? $0 : $0 + $1.value.milliseconds }
     }
 
-    /// The reason not to pause at all. Reads are quicker while the programs rest, so a small excess is worth a try.
+    /// Returns an error if the estimate exceeds twice the pause limit. A smaller excess is worth trying, because reads are faster
+    /// while the programs are paused.
     func overrun(cloning cloned: Set<UInt64>) -> CommandError? {
         let rest = total(besides: cloned)
         guard rest > 2 * milliseconds, let slowest else { return nil }

@@ -8,13 +8,13 @@ enum ScanMessage: Equatable {
         case same, changed, late
     }
 
-    /// Opens a session. A worker with other roots ends.
+    /// Opens a session. The worker exits if it was started for different roots.
     case begin([SnapshotRoot])
     case pass(SnapshotScan.Pass)
     case save
     case read(node: UInt64, blocks: [UInt64])
 
-    /// Answers the first three; see `SnapshotScan` for the labelled values.
+    /// The response to `begin`, `pass` and `save`. See `SnapshotScan` for the labeled values.
     case state(Outcome, isWatching: Bool, obstacle: CommandError?, overrun: CommandError?)
     case blocks([[UInt8]])
     case failure(CommandError)

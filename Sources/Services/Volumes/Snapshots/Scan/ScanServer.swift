@@ -2,9 +2,9 @@
 //
 // Theory of operation
 //
-//   Its standard input is a socket on which each session arrives as two descriptors: a stream, and the store's lock. So the
-//   store stays locked for as long as the worker uses it, even if the session's job is killed. Between two sessions a worker
-//   only collects events. It ends once its socket has left the store, its agent has ended, or no session has come for a while.
+//   Each session arrives on the worker's standard input, a socket, as two descriptors: a stream, and the store's lock. The
+//   store thus stays locked while the worker uses it, even if the session's job is killed. Between sessions, the worker only
+//   collects file events. It exits when its socket is removed from the store, its agent exits, or it has been idle for a while.
 
 import CLinuxShims
 import Glibc
@@ -14,15 +14,15 @@ import SystemIO
 
 struct ScanServer {
     enum Mode: String {
-        /// Ends with its first session.
+        /// The worker exits after its first session.
         case once
-        /// Stays where it watches the volumes. Its standard output is the agent's pidfd.
+        /// The worker stays alive between sessions if it is watching the volumes. Its standard output is the agent's pidfd.
         case stay
-        /// As `once`, and copies no file.
+        /// Like `once`, but the worker only hashes the files, without copying them.
         case live
     }
 
-    /// Several times the interval between two copies.
+    /// The idle time after which the worker exits, which is several times the interval between copies.
     private static let idleMilliseconds = 300_000
 
     private let mode: Mode
@@ -37,14 +37,14 @@ struct ScanServer {
 
     static func socket(in directory: String) -> String { directory + "/worker" }
 
-    /// The socket's inode, whose number no other file gets while the socket is open.
+    /// The inode of the store's socket, used to detect its replacement. The number can't be reused while the socket is open.
     private var socketInode: UInt64? {
         var status = stat()
         return stat(ScanServer.socket(in: directory), &status) == 0 ? UInt64(status.st_ino) : nil
     }
 
     func run() {
-        // The job that has started this process may be killed before its session.
+        // Time out while waiting for the first session, because the job that started this process may have been killed.
         guard Poll.wait(for: .input(STDIN_FILENO), milliseconds: 10_000) == .ready,
             var session = ScanServer.receive()
         else { return }
@@ -69,7 +69,7 @@ struct ScanServer {
         return size == 1 && count == 2 ? descriptors : nil
     }
 
-    /// - Returns: false where the worker is to end.
+    /// Collects file events until the next session arrives. Returns false if the worker should exit.
     private func awaitSession(_ watch: DirectoryWatch?, _ inode: UInt64?) -> Bool {
         let end = MonotonicTime.awakeMilliseconds() + ScanServer.idleMilliseconds
         while MonotonicTime.awakeMilliseconds() < end, socketInode == inode {
@@ -79,13 +79,13 @@ struct ScanServer {
             if sources[0].isReady { return true }
             guard sources[2].isReady else { continue }
             watch?.drain()
-            // The kernel merges a file's writes meanwhile, and a busy program doesn't wake this process for each.
+            // Sleep so that the kernel coalesces write events, and a busy program doesn't wake this process for each write.
             usleep(20_000)
         }
         return false
     }
 
-    /// - Returns: whether the session has ended with a saved snapshot.
+    /// Handles one session's requests, and returns whether the session ended with a saved snapshot.
     private func serve(_ scan: SnapshotScan, _ stream: FramedStream) -> Bool {
         var isSaved = false
         while let request = try? ScanMessage(canonical: try stream.receive(atMost: ScanMessage.bytesMaximum))
@@ -120,7 +120,7 @@ struct ScanServer {
         return isSaved
     }
 
-    /// An agent of 0.2.0 starts this release's worker from the moment that it is installed, and reads a whole index.
+    /// Serves an agent of release 0.2.0, which starts this release's worker as soon as it is installed, and expects an unpaged index.
     static func serveFormerAgent(_ directory: String, _ volumes: [String]) {
         mkdir(directory + "/pages", 0o700)
         let roots = volumes.map { SnapshotRoot(name: String($0.split(separator: "/").last ?? ""), path: $0) }

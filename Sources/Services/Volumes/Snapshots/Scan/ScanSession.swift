@@ -1,5 +1,5 @@
-// A snapshot's use of the worker that scans into a store. The worker of a home's store may outlive the session, with its
-// watches; the next session finds it behind a socket in the store.
+// A connection to the worker process that scans volumes into a snapshot store. On a home host, the worker may outlive the session
+// to keep its directory watches. The next session reaches it through a socket in the store.
 
 import CLinuxShims
 import Glibc
@@ -8,16 +8,16 @@ import Primitives
 import SystemIO
 
 final class ScanSession {
-    /// The reason why a volume with many files isn't watched.
+    /// The reason why directory watches can't be used for a volume with many files.
     private(set) var obstacle: CommandError?
-    /// The reason why a pause would be in vain now.
+    /// The error if a pause is predicted to exceed its limit by so much that it isn't worth trying.
     private(set) var overrun: CommandError?
     /// The longest pause that the programs allow.
     var pauseSeconds = 1
     private var isWatching = false
     private var isSaved = false
     private var stream = FramedStream(descriptor: -1)
-    /// The worker, where this session has started it.
+    /// The worker's process id, if this session started the worker.
     private var process: pid_t?
     private var mode: ScanServer.Mode
     private let store: SnapshotStore
@@ -32,7 +32,7 @@ final class ScanSession {
             if (try? begin(roots, by: socket)) != nil { return }
         }
         unlink(socketPath)
-        // Each round is a job of the agent.
+        // Tie the worker's lifetime to the parent process, which is the agent, because each copy round runs as a separate job.
         let agent = mode == .stay ? mesh_pidfd_open(getppid()) : -1
         defer { if agent >= 0 { close(agent) } }
         let lasting = agent < 0 ? nil : lastingSockets()
@@ -74,16 +74,18 @@ final class ScanSession {
         let (own, other) = try FramedStream.pair()
         hangUp()
         stream = own
-        // A failure shows as the end of the stream.
+        // Ignore a failure here, because it causes the stream to close, which the next request detects.
         mesh_send(socket, [1] as [UInt8], 1, [other.descriptor, store.lock], 2)
         close(other.descriptor)
         _ = try ask(.begin(roots))
     }
 
-    /// - Parameter deadline: by `MonotonicTime.awakeMilliseconds`; nil outside of a pause.
+    /// Runs a scan pass in the worker.
+    ///
+    /// - Parameter deadline: the end of the pause, from `MonotonicTime.awakeMilliseconds`, or nil if the programs aren't paused.
     func pass(_ writers: VolumeWriters, until deadline: Int? = nil) throws -> ScanMessage.Outcome {
         isSaved = false
-        // Without a program to wait, a move's last pass and the like can afford not to trust the watches.
+        // If no program is running, as in a move's last pass, there is time for a full scan instead of trusting the watches.
         let pass = SnapshotScan.Pass(
             mapped: writers.mappedFiles(),
             open: isWatching ? OpenFiles.written(by: writers.processes()) : nil,
@@ -97,7 +99,7 @@ final class ScanSession {
         isSaved = true
     }
 
-    /// Reads blocks of a file as it is in the volume now.
+    /// Reads the current contents of a file's blocks directly from the volume.
     func read(_ blocks: [Int], of node: UInt64) throws -> [[UInt8]] {
         guard case .blocks(let contents) = try ask(.read(node: node, blocks: blocks.map { UInt64($0) }))
         else {

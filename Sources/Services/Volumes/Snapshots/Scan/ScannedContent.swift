@@ -1,4 +1,4 @@
-// The content of a scan's files: their copies in the store, and the hashes of their blocks.
+// Manages the contents of scanned files: their copies in the snapshot store, and their block hashes.
 
 import CLinuxShims
 import Glibc
@@ -16,7 +16,7 @@ final class ScannedContent {
 
     /// Makes the second file a clone of the first one.
     private let makeClone: (Int32, Int32) -> Bool
-    /// Files as they were in the pause. They have no names, so no crash leaves one behind.
+    /// The clones of files taken during the pause. They are unlinked, so that a crash leaves none behind.
     private var clones: [UInt64: (file: CopiedFile, size: Int)] = [:]
 
     init(of index: PagedIndex, makeClone: @escaping (Int32, Int32) -> Bool) {
@@ -29,7 +29,7 @@ final class ScannedContent {
         kept.deallocate()
     }
 
-    /// Gives a file as many hashes as its size needs, beginning with those of its former node.
+    /// Resizes the node's list of block hashes to fit its size, starting from the hashes of `former`.
     func resize(_ id: UInt64, _ node: inout SnapshotIndex.Node, from former: SnapshotIndex.Node?) {
         let old = former.flatMap { $0.isFile ? $0 : nil } ?? SnapshotIndex.Node()
         node.content = old.content
@@ -44,9 +44,9 @@ final class ScannedContent {
         CommandError("cannot read a file in the volume: \(errorText(errno))", fix: "check its disk")
     }
 
-    /// Writes the blocks of a file that differ from its copy.
+    /// Copies the blocks of `file` that differ from its copy in the store.
     ///
-    /// - Parameter step: is called before each read.
+    /// - Parameter step: called before each read.
     func copy(_ file: Int32, size: Int, to id: UInt64, _ step: () throws -> Void) throws {
         let path = SnapshotStore.file(id, in: index.directory)
         let copy = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
@@ -81,7 +81,7 @@ final class ScannedContent {
         }
     }
 
-    /// Hashes the blocks of the copies that have changed.
+    /// Recomputes the hashes of the changed blocks from the copies in the store.
     func hashCopies(_ step: () throws -> Void) throws {
         for id in unhashed.keys.sorted() {
             let file = open(SnapshotStore.file(id, in: index.directory), O_RDONLY | O_CLOEXEC)
@@ -106,7 +106,7 @@ final class ScannedContent {
 
     // MARK: Clones
 
-    /// The ioctl FICLONE.
+    /// Clones `source` into `target` with the `FICLONE` ioctl.
     static func clone(_ source: Int32, to target: Int32) -> Bool { ioctl(target, 0x4004_9409, source) == 0 }
 
     private func namelessFile() -> CopiedFile? {
@@ -115,7 +115,7 @@ final class ScannedContent {
         return try? CopiedFile(path, O_RDWR | O_CREAT | O_TRUNC)
     }
 
-    /// The store's device, where its file system clones files.
+    /// The store's device if its file system supports cloning, or nil otherwise.
     lazy var cloningDevice: dev_t? = {
         var status = stat()
         guard let one = namelessFile(), let other = namelessFile() else { return nil }
@@ -124,9 +124,9 @@ final class ScannedContent {
             ? status.st_dev : nil
     }()
 
-    /// Puts off `copy` until `copyClones`.
+    /// Clones `file` now, and defers copying its blocks until `copyClones`.
     ///
-    /// - Returns: false where the file can't be cloned.
+    /// - Returns: false if the file can't be cloned.
     func clone(_ file: Int32, size: Int, for id: UInt64) -> Bool {
         clones[id] = nil
         guard let clone = namelessFile(), makeClone(file, clone.descriptor) else { return false }
@@ -141,7 +141,7 @@ final class ScannedContent {
         }
     }
 
-    // MARK: Without copies
+    // MARK: Reading directly from the volume
 
     /// The hashes of all blocks of a file in the volume.
     func hashes(of file: Int32, as node: SnapshotIndex.Node) throws -> [UInt8] {
@@ -159,9 +159,9 @@ final class ScannedContent {
         return hashes
     }
 
-    /// A block of a file in the volume, with zeros in place of the bytes that the file has lost.
+    /// Reads a block of a file in the volume, padded with zeros if the file has shrunk.
     ///
-    /// - Parameter file: nil where it is gone.
+    /// - Parameter file: nil if the file was deleted.
     func read(_ block: Int, of file: Int32?, as node: SnapshotIndex.Node) throws -> [UInt8] {
         var bytes = [UInt8](repeating: 0, count: node.length(of: block))
         if let file, pread(file, &bytes, bytes.count, block * SnapshotIndex.blockBytes) < 0 {

@@ -1,7 +1,7 @@
-// A scan's knowledge of its volumes: the index, the names in each directory, and the nodes that are known to be up to date.
+// A scan's model of its volumes: the index, the names in each directory, and the change times of the nodes known to be up to date.
 //
-// The file `stamps` keeps the latter between two workers. It is renamed for as long as the store's files differ from its index.
-// Nothing here is synced: after a boot, or a scan that was killed, the stamps are void and all files are compared.
+// The file `stamps` preserves those change times between workers. It is renamed while the store's files differ from the index.
+// Nothing is synced to disk, so after a reboot or a killed scan the stamps are discarded and all files are compared.
 
 import Glibc
 import HostClient
@@ -11,11 +11,11 @@ import SystemIO
 final class ScannedTree {
     final class Directory {
         var children: [[UInt8]: UInt64] = [:]
-        /// See `DirectoryWatch.add`.
+        /// The directory's watch descriptor from `DirectoryWatch.add`, or -1.
         var watch: Int32 = -1
-        /// Whether all its names have been visited since that watch began.
+        /// Whether all the directory's entries have been visited since its watch was added.
         var isListed = false
-        /// The last pass that has begun to list it.
+        /// The number of the last scan pass that started listing this directory.
         var pass = 0
     }
 
@@ -23,19 +23,20 @@ final class ScannedTree {
     private(set) var directories: [UInt64: Directory] = [:]
     /// The change time of each node that is known to be up to date, in nanoseconds.
     private(set) var stamps: [UInt64: UInt64] = [:]
-    /// All other nodes.
+    /// The nodes that aren't known to be up to date, and so have no entry in `stamps`.
     private(set) var unsettled: Set<UInt64> = []
-    /// Nodes that may have changed without an event under one of their names.
+    /// The nodes that may have changed although no event was reported for any of their names.
     var suspects: Set<UInt64> = []
     var watch: DirectoryWatch?
-    /// Whether the next `save` writes the stamps. Older ones do no harm as long as each write changes its file's time.
+    /// Whether the next `save` writes the stamps file. Outdated stamps are harmless as long as each write updates its file's
+    /// change time.
     var areStampsDue = false
-    /// Nodes that have lost a name.
+    /// The nodes from which a directory entry was removed, and which may now be unreferenced.
     private var unnamed: Set<UInt64> = []
-    /// Nodes whose content may be left over in the store.
+    /// The nodes whose content files may be left over in the store, for `save` to delete.
     private var removed: Set<UInt64> = []
     private var isSaved = true
-    /// The checksum of the stamps in their file; nil without one.
+    /// The hash of the stamps as last saved, or nil if there is no stamps file.
     private var savedStamps: Int?
 
     private var stampsFile: String { index.directory + "/stamps" }
@@ -90,13 +91,15 @@ final class ScannedTree {
         stamps[id] != nil || unsettled.contains(id) ? try index.node(id) : nil
     }
 
-    /// - Parameter stamp: nil where the node has to be read again.
+    /// Records whether a node is up to date.
+    ///
+    /// - Parameter stamp: the node's change time, or nil if the node must be read again.
     func settle(_ id: UInt64, at stamp: UInt64?) {
         stamps[id] = stamp
         if stamp == nil { unsettled.insert(id) } else { unsettled.remove(id) }
     }
 
-    /// Adds or replaces a node, which is unsettled afterwards. A new inode may have the number of a former one.
+    /// Adds or replaces a node, and marks it as not up to date. The node's type may change, because inode numbers are reused.
     func describe(_ id: UInt64, as node: SnapshotIndex.Node) throws {
         let former = try self.node(id)
         index.set(id, to: NamedNode(node: node, names: former?.names ?? []))
@@ -105,12 +108,14 @@ final class ScannedTree {
         if node.type != S_IFDIR { try forget(directory: id) }
     }
 
-    // MARK: Names
+    // MARK: Directory entries
 
+    /// Sets the node that a directory entry refers to.
+    ///
     /// - Parameters:
-    ///   - parent: nil for a volume's own name.
-    ///   - id: nil for a name that is gone.
-    /// - Returns: whether this is a change.
+    ///   - parent: the directory's node, or nil for a volume's root.
+    ///   - id: the node, or nil to remove the entry.
+    /// - Returns: whether the entry changed.
     func name(_ name: [UInt8], in parent: UInt64?, is id: UInt64?) throws -> Bool {
         let former: UInt64?
         if let parent {
@@ -134,7 +139,7 @@ final class ScannedTree {
         return true
     }
 
-    /// Takes all names out of a directory, and ends its watch.
+    /// Removes all of a directory's entries from the tree, and removes its watch.
     func forget(directory id: UInt64) throws {
         guard let directory = directories[id] else { return }
         for child in Array(directory.children.keys) { _ = try name(child, in: id, is: nil) }
@@ -142,7 +147,8 @@ final class ScannedTree {
         directories[id] = nil
     }
 
-    /// Removes the nodes that have lost their last name. The others may have been written under the name that they have lost.
+    /// Removes the nodes that have lost their last name. Nodes with remaining names are rechecked, because they may have been
+    /// written through the lost name.
     func collect(_ step: () throws -> Void) throws {
         while !unnamed.isEmpty {
             for id in unnamed {
@@ -162,9 +168,9 @@ final class ScannedTree {
         }
     }
 
-    // MARK: The store
+    // MARK: Persistence
 
-    /// Precedes each change of the store.
+    /// Invalidates the stamps file until the next `save`. Must be called before the store is modified.
     func open() throws {
         guard isSaved else { return }
         guard rename(stampsFile, voidFile) == 0 || errno == ENOENT else { throw DiskSpace.failure(voidFile) }

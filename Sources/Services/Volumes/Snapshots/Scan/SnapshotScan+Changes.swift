@@ -1,16 +1,17 @@
-// A pass that visits only the parts of the volumes that may have changed.
+// An incremental scan pass, which visits only the parts of the volumes that may have changed.
 //
 // Theory of operation
 //
-//   It visits the roots, the names in events, and one name of each suspect: a node that is unsettled, open or mapped for
-//   writing, that has lost a name, or a directory with events. A directory is found by its names from a root. Those may be out
-//   of date after a rename, so its visits wait for the others. Work that a late pass leaves stays listed for the next one.
+//   The pass visits the roots, the names reported by events, and one name of each suspect node: a node that isn't known to be
+//   up to date, is open or mapped for writing, has lost a name, or is a directory with events. A directory is opened by its
+//   known path from a root. That path may be outdated after a rename, so such a directory is retried after the others. If
+//   the pass runs out of time, the remaining work stays queued for the next pass.
 
 import Glibc
 import HostSupport
 
 extension SnapshotScan {
-    /// A directory that a pass has opened.
+    /// A file descriptor that a pass has opened, with the length of its path. Closed on deinitialization.
     private final class Opened {
         let descriptor: Int32
         let pathBytes: Int
@@ -23,7 +24,8 @@ extension SnapshotScan {
         deinit { close(descriptor) }
     }
 
-    /// - Returns: false where events were lost, or don't explain the volumes.
+    /// Visits the changed parts of the volumes. Returns false if events were lost or are inconsistent with the volumes, so that a
+    /// full scan is needed.
     func visitChanges() throws -> Bool {
         tree.suspects.formUnion(tree.unsettled)
         for attempt in 0..<3 {
@@ -42,7 +44,7 @@ extension SnapshotScan {
         return false
     }
 
-    /// - Returns: whether any directory could be opened.
+    /// Visits the queued names of each directory that can be opened, and returns whether there was such a directory.
     private func visitDirtyNames() throws -> Bool {
         var hasVisited = false
         for id in dirty.keys.sorted() {
@@ -61,7 +63,7 @@ extension SnapshotScan {
         return hasVisited
     }
 
-    /// - Returns: whether any name is to be visited now.
+    /// Queues one name of each suspect node for a visit, and returns whether any name was queued.
     private func listSuspects() throws -> Bool {
         var hasListed = false
         for id in tree.suspects.sorted() where !fresh.contains(id) {
@@ -74,11 +76,11 @@ extension SnapshotScan {
         return hasListed
     }
 
-    /// Opens a directory or a regular file by the names that the scan knows; nil where none of them leads to it.
+    /// Opens a directory or regular file through the paths recorded for it. Returns nil if none of them still leads to the node.
     private func open(_ id: UInt64, beneath passed: Set<UInt64> = []) throws -> Opened? {
         func checked(_ name: [UInt8], in above: Int32, pathBytes: Int) -> Opened? {
             var status = stat()
-            // A device mustn't be opened.
+            // Check the file type before opening, so that a device is never opened.
             guard fstatat(above, name.terminated, &status, AT_SYMLINK_NOFOLLOW) == 0, identity(status) == id,
                 status.st_mode & S_IFMT == (tree.directories[id] == nil ? S_IFREG : S_IFDIR),
                 case let file = openat(above, name.terminated, SnapshotScan.readFlags), file >= 0
@@ -101,7 +103,7 @@ extension SnapshotScan {
         return nil
     }
 
-    /// Blocks of a file as it is in the volume now.
+    /// Reads the current contents of a file's blocks directly from the volume.
     func read(_ blocks: [Int], of id: UInt64) throws -> [[UInt8]] {
         guard let node = try tree.node(id)?.node, blocks.allSatisfy({ $0 < node.blocks }) else {
             throw CommandError(

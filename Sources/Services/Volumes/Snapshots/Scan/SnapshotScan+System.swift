@@ -9,12 +9,12 @@ extension SnapshotScan {
         min(UInt64(clamping: time.tv_sec), 1 << 33) * 1_000_000_000 + UInt64(time.tv_nsec)
     }
 
-    /// See `SnapshotIndex.Node.modified`.
+    /// Converts a time to the encoding of `SnapshotIndex.Node.modified`, which supports times before 1970.
     static func signedNanoseconds(_ time: timespec) -> UInt64 {
         UInt64(truncatingIfNeeded: max(-(1 << 33), min(time.tv_sec, 1 << 33)) * 1_000_000_000 + time.tv_nsec)
     }
 
-    /// In the order of their inodes, which is that of the index's pages and mostly that of the disk.
+    /// Returns the directory's names sorted by inode, which matches the order of the index's pages and, mostly, the order on disk.
     static func names(in directory: Int32) throws -> [[UInt8]] {
         guard let stream = fdopendir(dup(directory)) else {
             throw CommandError(

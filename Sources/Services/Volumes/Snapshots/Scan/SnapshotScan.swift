@@ -1,14 +1,14 @@
-// Brings a snapshot up to date with its volumes, and writes only the blocks that differ.
+// Updates a snapshot from its volumes, writing only the blocks that differ.
 //
 // Theory of operation
 //
-//   A file is read unless its change time is the one of the last pass. That time proves nothing for a file that was
-//   changed a moment before it was read, or that a program has mapped for writing: such a file is read again in each pass.
+//   A file is skipped if its change time is the same as in the last pass. That time is unreliable for a file that changed
+//   just before it was read, or that a program has mapped for writing, so such files are reread in each pass.
 //
-//   A pass visits every name. With many files it also watches each directory before it lists it, and later passes visit
-//   only the changes (`SnapshotScan+Changes`). Any doubt about those leads back to a pass over everything.
+//   A full pass visits every name. For volumes with many files, it also watches each directory before listing it, so that
+//   later passes visit only the changes (`SnapshotScan+Changes`). If the watches are in doubt, a full pass runs again.
 //
-//   The volumes belong to a program that runs meanwhile, so every name is opened within its directory and no link is followed.
+//   A running program controls the volumes, so each file is opened relative to its directory, and no link is followed.
 
 import CLinuxShims
 import Glibc
@@ -17,31 +17,32 @@ import Primitives
 import SystemIO
 
 final class SnapshotScan {
-    /// A pass has run out of time.
+    /// The error thrown when a pass exceeds its deadline.
     struct Late: Error {}
 
     struct Pass: Equatable {
         /// Inode numbers of the files that programs have mapped for writing.
         var mapped: Set<UInt64> = []
-        /// Those of the files that they have open for writing; nil where they are unknown.
+        /// The inode numbers of the files that programs have open for writing, or nil if they are unknown.
         var open: Set<UInt64>?
-        /// By `MonotonicTime.awakeMilliseconds`; nil outside of a pause.
+        /// The end of the pause, from `MonotonicTime.awakeMilliseconds`, or nil if the programs aren't paused.
         var deadline: Int?
-        /// Visits every name, whatever the watches say.
+        /// Whether to visit every name, regardless of what the watches report.
         var isThorough = false
-        /// The limit of the pause that may follow.
+        /// The maximum duration of the pause that may follow this pass.
         var pauseSeconds = 1
     }
 
     struct Settings {
-        /// False hashes the volumes' own files, and copies none.
+        /// Whether files are copied into the store. If false, they are only hashed in place.
         var keepsContent = true
-        /// With fewer nodes, a pass over all of them is short enough.
+        /// The number of nodes from which directories are watched. With fewer nodes, a full pass is fast enough.
         var watchedNodesMinimum = 20_000
         var watchesMaximum = DirectoryWatch.allowance
-        /// The longest time between two passes over everything, which find the changes that no event reports.
+        /// The maximum time between full passes, which find the changes that no event reports.
         var trustMilliseconds = 3_600_000
-        /// The age from which a change time proves that a file is unchanged. A write that is under way has set it already.
+        /// The minimum age of a change time for it to prove that a file is unchanged, because a write still in progress has
+        /// already set it.
         var settlingNanoseconds: UInt64 = 1_000_000_000
         var pauseMilliseconds: (_ seconds: Int) -> Int = ProgramPause.milliseconds
         var makeClone: (Int32, Int32) -> Bool = ScannedContent.clone
@@ -55,30 +56,31 @@ final class SnapshotScan {
     private let roots: [SnapshotRoot]
     private let settings: Settings
     private(set) var devices: [dev_t] = []
-    /// The reason why a volume with many files isn't watched.
+    /// The reason why directory watches can't be used for a volume with many files.
     private(set) var obstacle: CommandError?
     /// The roots' real paths, by their names.
     private(set) var places: [String: String] = [:]
     private var mounts: [MountTable.Entry] = []
-    /// Until when the watches alone may be trusted, by `MonotonicTime.awakeMilliseconds`; nil where they may have missed something.
+    /// The time until which incremental passes suffice, from `MonotonicTime.awakeMilliseconds`. Nil if the watches may have
+    /// missed a change.
     private var trustedUntil: Int?
     private var formerlyOpen: Set<UInt64> = []
-    /// Names that are to be visited, by their directory's node.
+    /// The names that still have to be visited, keyed by their directory's node.
     var dirty: [UInt64: Set<[UInt8]>] = [:]
 
-    /// From the last pass outside of a pause.
+    /// The estimate of the next pause's duration, from the last pass that ran without a pause.
     private var forecast: PauseForecast
     private var clonable: Set<UInt64> = []
 
-    // The current pass.
+    // The state of the current pass.
     private var pass = Pass()
     private var number = 0
     private var begun: UInt64 = 0
     private var visitsAll = true
     private var hasChanged = false
-    /// The unsettled nodes that it has read.
+    /// The nodes that the current pass has read but can't mark as up to date, because they changed recently or are mapped.
     private(set) var fresh: Set<UInt64> = []
-    /// The number of names that it has visited.
+    /// The number of names that the current pass has visited.
     private(set) var visits = 0
     private var drainAt = 0
 
@@ -95,10 +97,10 @@ final class SnapshotScan {
         settings.keepsContent && obstacle == nil && tree.count >= settings.watchedNodesMinimum
     }
 
-    /// The reason why a pause would be in vain now.
+    /// The error if a pause is predicted to exceed its limit by so much that it isn't worth trying.
     var overrun: CommandError? { forecast.overrun(cloning: clonable) }
 
-    /// - Returns: whether anything may have changed since the last pass.
+    /// Runs one pass, and returns whether anything may have changed since the last pass.
     func run(_ pass: Pass) throws -> Bool {
         self.pass = pass
         (hasChanged, fresh, visits) = (false, [], 0)
@@ -127,11 +129,11 @@ final class SnapshotScan {
         try tree.save()
     }
 
-    /// - Returns: whether the watches have seen all changes since the last pass.
+    /// Resolves the roots and sets up the watches. Returns whether the watches have seen all changes since the last pass.
     private func prepare() throws -> Bool {
         let former = (places, mounts)
         for root in roots {
-            // The volume itself may be a link, which its owner has made.
+            // Resolve the root's path, because the volume's owner may have made it a symbolic link.
             guard let real = realpath(root.path, nil) else { throw SnapshotScan.vanished(root) }
             places[root.name] = String(cString: real)
             free(real)
@@ -146,7 +148,8 @@ final class SnapshotScan {
             tree.watch = try DirectoryWatch(watchesMaximum: settings.watchesMaximum)
         }
         mounts = try DirectoryWatch.mounts(of: places.values.sorted(), in: MountTable.current())
-        // A file that was open at the last pass may have been written and closed under a name that it no longer has.
+        // Also recheck the files that were open at the last pass, which may have been written and closed under a name that they
+        // no longer have.
         for inode in pass.mapped.union(pass.open ?? []).union(formerlyOpen) {
             for device in devices.indices { tree.suspects.insert(SnapshotScan.identity(inode, on: device)) }
         }
@@ -192,7 +195,7 @@ final class SnapshotScan {
             fix: "check that its disk is mounted")
     }
 
-    /// Is called between two pieces of work.
+    /// Throws `Late` if the deadline has passed, and periodically drains the watch events. Called between units of work.
     func step() throws {
         let now = MonotonicTime.awakeMilliseconds()
         if let deadline = pass.deadline, now >= deadline { throw Late() }
@@ -201,7 +204,7 @@ final class SnapshotScan {
         tree.watch?.drain()
     }
 
-    // MARK: One name
+    // MARK: Visiting a directory entry
 
     private func note(_ name: [UInt8], in parent: UInt64?, is id: UInt64?) throws {
         if try tree.name(name, in: parent, is: id) { hasChanged = true }
@@ -223,7 +226,7 @@ final class SnapshotScan {
             return try missed(name, in: parent)
         }
         let type = status.st_mode & S_IFMT
-        // Sockets and devices are made again by their programs.
+        // Skip sockets and devices, because their programs recreate them.
         guard type == S_IFREG || type == S_IFDIR || parent != nil && (type == S_IFLNK || type == S_IFIFO)
         else {
             return try note(name, in: parent, is: nil)
@@ -258,7 +261,7 @@ final class SnapshotScan {
             && !pass.mapped.contains(UInt64(status.st_ino))
     }
 
-    /// Visits the names in a directory, unless its watch has seen all that happened to them.
+    /// Visits a directory's entries, unless this is an incremental pass and its watch has covered all changes.
     private func list(_ id: UInt64, _ file: Int32, pathBytes: Int) throws {
         let directory = tree.directory(id)
         if let watch = tree.watch, case let added = try watch.add(file, as: id), added != directory.watch {
@@ -280,7 +283,7 @@ final class SnapshotScan {
         directory.isListed = true
     }
 
-    /// A file that has just been removed or replaced is a change; any other error ends the pass.
+    /// Handles a failure to read an entry. Treats a file that was just removed or replaced as a change, and throws for any other error.
     private func missed(_ name: [UInt8], in parent: UInt64?, code: Int32 = errno) throws {
         hasChanged = true
         guard ![ENOENT, ELOOP, EINVAL, ENXIO].contains(code) else {
@@ -291,7 +294,7 @@ final class SnapshotScan {
             fix: "check its owner and its disk")
     }
 
-    /// The inode number, so that a renamed file isn't copied again.
+    /// Returns a file's node id, which is based on its inode number so that a renamed file isn't copied again.
     func identity(_ status: stat) -> UInt64 {
         var device = 0
         while device < devices.count, devices[device] != status.st_dev { device += 1 }
@@ -301,7 +304,7 @@ final class SnapshotScan {
 
     private static func identity(_ inode: UInt64, on device: Int) -> UInt64 { inode ^ UInt64(device) << 56 }
 
-    // MARK: One node
+    // MARK: Updating a node
 
     private static func node(_ status: stat, _ file: Int32) -> SnapshotIndex.Node {
         SnapshotIndex.Node(
@@ -309,13 +312,13 @@ final class SnapshotScan {
             modified: signedNanoseconds(status.st_mtim), attributes: file < 0 ? [] : attributes(of: file))
     }
 
-    /// Some file systems count whole seconds.
+    /// Returns whether `time` is old enough to be trusted. Requires three seconds if the file system may store only whole seconds.
     private func isSettled(_ time: timespec) -> Bool {
         SnapshotScan.nanoseconds(time) + (time.tv_nsec == 0 ? 3_000_000_000 : settings.settlingNanoseconds)
             < begun
     }
 
-    /// Each new marker changes a root's change time, so a root is judged by its other properties.
+    /// Updates the node of a volume's root directory. Ignores its change time, which each write of the volume's marker updates.
     private func updateRoot(_ id: UInt64, _ status: stat, _ file: Int32) throws {
         var node = SnapshotScan.node(status, file)
         node.attributes.removeAll { $0.name.elementsEqual(SnapshotRoot.marker.utf8) }
@@ -342,7 +345,7 @@ final class SnapshotScan {
             }
         }
         try tree.describe(id, as: node)
-        // The node gets its name before the pass can run out of time.
+        // Record the node's name before copying, during which the pass may run out of time.
         try note(name, in: parent, is: id)
         let begin = MonotonicTime.awakeMilliseconds()
         if node.isFile, settings.keepsContent,
