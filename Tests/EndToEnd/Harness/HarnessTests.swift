@@ -5,7 +5,9 @@ import Testing
 
 @Suite(.scheduled)
 struct HarnessTests {
-    @Test("what a living mesh has would be found if it were left over", arguments: Setting.onVeth)
+    @Test(
+        "the leftover check finds the processes, sockets, directories and networks of a running mesh",
+        arguments: Setting.onVeth)
     func leftoversAreFound(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             let web = try await mesh.nginx("web", port: 8080, accepts: [])

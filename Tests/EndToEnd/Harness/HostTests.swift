@@ -3,13 +3,13 @@
 import Foundation
 import Testing
 
-@Suite("Hosts of tests", .scheduled(.medium))
+@Suite("Simulated test hosts", .scheduled(.medium))
 struct HostTests {
     private func shell(_ script: String, on host: Host) async throws -> Outcome {
         try await host.start(["sh", "-c", script], as: "sh").outcome()
     }
 
-    @Test("they share neither a name nor a file, and one can be cut off, and set back to an earlier disk")
+    @Test("test hosts share no hostname or files, and can be disconnected or reverted to a saved disk")
     func separate() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
             let a = hosts[0]

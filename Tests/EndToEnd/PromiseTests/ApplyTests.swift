@@ -34,7 +34,7 @@ struct ApplyTests {
     private func runner(_ mesh: Mesh) throws -> Int { try #require(try runners(mesh).first) }
 
     @Test(
-        "what is applied outlives its runner, comes back after its end, and changes as its file does",
+        "an applied workload outlives its runner, restarts after it exits, and follows changes to its file",
         arguments: Effort.first(of: Setting.pairs))
     func keeps(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
@@ -80,7 +80,7 @@ struct ApplyTests {
     }
 
     @Test(
-        "a runner that was killed is started again by what it keeps, and goes on with its work",
+        "a killed runner is restarted automatically, and keeps supervising its workloads",
         arguments: Effort.first(of: Setting.pairs))
     func runnerIsKilled(_ setting: Setting) async throws {
         // With systemd, the service manager does this.
@@ -100,7 +100,9 @@ struct ApplyTests {
         }
     }
 
-    @Test("what can't run is said with its reason, and costs next to nothing", arguments: Setting.one)
+    @Test(
+        "a workload that can't run is reported with its reason, and restarted with backoff",
+        arguments: Setting.one)
     func wrong(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             // Without a check the program would count as running where its end takes over 200 ms.
@@ -149,7 +151,7 @@ struct ApplyTests {
     }
 
     @Test(
-        "what runs is asked whether it does its work, and started again where it doesn't",
+        "health checks probe running workloads, and an unhealthy workload is restarted",
         arguments: Effort.first(of: Setting.pairs))
     func health(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
@@ -193,7 +195,9 @@ struct ApplyTests {
         }
     }
 
-    @Test("what needs others is started after them, and says what it waits for", arguments: Setting.one)
+    @Test(
+        "a workload starts after its dependencies, and reports which ones it waits for",
+        arguments: Setting.one)
     func needs(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             let page = try mesh.python("page", Self.page)

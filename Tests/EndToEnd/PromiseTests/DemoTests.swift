@@ -68,7 +68,7 @@ struct DemoTests {
         }
     }
 
-    @Test("a wrong result ends it with 1")
+    @Test("the demo exits with 1 if a step gives a wrong result")
     func wrongResult() async throws {
         try await Mesh.with(Setting.one[0]) { mesh in
             try mesh.write("#!/bin/sh\necho another page\n", to: mesh.bin + "/curl", mode: 0o755)

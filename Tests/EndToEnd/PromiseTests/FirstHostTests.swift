@@ -34,7 +34,7 @@ struct FirstHostTests: DataSuite {
         return try await host.start(words, as: "curl").outcome().line
     }
 
-    @Test("the first host burns, and the command on the screen brings back pages, data and deploys")
+    @Test("after the first host is lost, the suggested command restores pages, data and deployments")
     func burns() async throws {
         try await LocalNetwork.with("a", "b", "c") { hosts in
             let a = hosts[0]

@@ -6,7 +6,7 @@ import Testing
 
 @testable import Harness
 
-@Suite("Joining by a code", .scheduled(.medium))
+@Suite("Joining with a token", .scheduled(.medium))
 struct JoinTests {
     private func web(_ host: Host, _ name: String = "web") async throws {
         try host.mesh.write("from \(host.name)\n", to: "www/index.html")
@@ -22,7 +22,9 @@ struct JoinTests {
         ).outcome()
     }
 
-    @Test("two commands on two fresh machines, and names answer both ways, as far as the invitation goes")
+    @Test(
+        "invite and join connect two fresh machines in both directions, limited to the names that the token allows"
+    )
     func fresh() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
             let a = hosts[0]
@@ -58,7 +60,9 @@ struct JoinTests {
         }
     }
 
-    @Test("a code is taken in capitals, in several lines and by standard input, once and in time")
+    @Test(
+        "a join token is accepted in capitals, across lines and from standard input, but only once and before it expires"
+    )
     func codes() async throws {
         try await LocalNetwork.with("a", "b", "c") { hosts in
             let a = hosts[0]
@@ -189,7 +193,7 @@ struct JoinTests {
         }
     }
 
-    @Test("names and state of a host that joins come along; what runs has to end first")
+    @Test("a joining host keeps its names and state, but its running workloads must stop first")
     func belongings() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
             try Skip.unlessInstalled("redis-cli")

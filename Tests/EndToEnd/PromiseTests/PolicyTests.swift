@@ -156,7 +156,9 @@ struct PolicyTests {
         }
     }
 
-    @Test("what is revoked is cut, gets no session and no certificate again", arguments: Setting.one)
+    @Test(
+        "a revoked identity's flows are cut, and it gets no new session or certificate",
+        arguments: Setting.one)
     func revokes(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             _ = try await server(mesh)
@@ -248,7 +250,9 @@ struct PolicyTests {
         }
     }
 
-    @Test("without beacons everything stops within the lease, and goes on with them", arguments: Setting.one)
+    @Test(
+        "all flows stop within the lease when beacons stop, and work again when beacons resume",
+        arguments: Setting.one)
     func freshness(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             _ = try await server(mesh)

@@ -26,7 +26,9 @@ struct PublishTests {
         ["curl", "-sS", "-m", "10"] + options + ["http://127.0.0.1:\(port)/"]
     }
 
-    @Test("a whole command publishes a server, and low-level tools see it open", arguments: Setting.all)
+    @Test(
+        "--publish alone exposes a server, records its clients, and reports a port that is taken",
+        arguments: Setting.all)
     func whole(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             let port = try FreePort.next()
@@ -49,7 +51,7 @@ struct PublishTests {
     }
 
     @Test(
-        "a client keeps its place while the sidecar is replaced, and a reload and a lock cut it",
+        "a published port's client waits through a sidecar replacement, and is cut by a reload or a lock",
         arguments: Setting.one)
     func cuts(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
@@ -95,7 +97,7 @@ struct PublishTests {
         }
     }
 
-    @Test("the PROXY protocol, both ways, and UDP", arguments: Setting.pairs)
+    @Test("published ports send and accept PROXY protocol headers, and carry UDP", arguments: Setting.pairs)
     func headers(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             let told = try FreePort.next()

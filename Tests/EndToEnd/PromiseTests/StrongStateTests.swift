@@ -21,7 +21,7 @@ struct StrongStateTests {
     }
 
     @Test(
-        "what one replica has answered every other shows, and one that is killed stops nobody",
+        "a write acknowledged by one replica is visible on all, and the others continue when the leader is killed",
         arguments: Effort.first(of: Setting.pairs))
     func agreement(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
@@ -55,7 +55,7 @@ struct StrongStateTests {
     }
 
     @Test(
-        "a leader that stands still is replaced, and shows nothing old when it goes on",
+        "a paused leader is replaced, and serves no stale reads when it resumes",
         arguments: Setting.one)
     func pause(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
@@ -78,7 +78,7 @@ struct StrongStateTests {
     }
 
     @Test(
-        "replicas that end in order leave a state that goes on, down to the last one",
+        "a strong state stays available as its replicas shut down cleanly, down to the last one",
         arguments: Effort.first(of: Setting.otherPairs))
     func orderly(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in

@@ -3,7 +3,7 @@ import Glibc
 import Testing
 
 /// Which attempts succeed in a process that is confined as the real ones are, by their own code.
-@Suite("Sidecar, node and issuer are closed in")
+@Suite("Confinement of the sidecar, node and issuer")
 struct ConfinementTests {
     private func attempts(as role: String) throws -> [String: String] {
         let probe = Process()
@@ -31,7 +31,7 @@ struct ConfinementTests {
         Set(results.filter { $0.value == verdict }.keys)
     }
 
-    @Test("without it the same attempts succeed", .enabled(if: geteuid() == 0, "needs root"))
+    @Test("without confinement the same attempts succeed", .enabled(if: geteuid() == 0, "needs root"))
     func attemptsCanSucceed() throws {
         let results = try attempts(as: "none")
         #expect(results.count == 34)
@@ -68,7 +68,8 @@ struct ConfinementTests {
     }
 
     @Test(
-        "the issuer and the state have no network besides", .enabled(if: geteuid() == 0, "needs root"),
+        "the issuer and the state process are confined like a sidecar, and also have no network",
+        .enabled(if: geteuid() == 0, "needs root"),
         arguments: ["issuer", "state"])
     func issuer(role: String) throws {
         let results = try attempts(as: role)
@@ -80,7 +81,7 @@ struct ConfinementTests {
     }
 
     @Test(
-        "what runs scripts, and what talks to the hash table, have their memory and open nothing",
+        "the script, DHT and parser processes may allocate memory, but open nothing",
         .enabled(if: geteuid() == 0, "needs root"), arguments: ["scripts", "rendezvous", "parser"])
     func memoryAlone(role: String) throws {
         let results = try attempts(as: role)
@@ -104,7 +105,7 @@ struct ConfinementTests {
     }
 
     @Test(
-        "the node may use the network, and execute what stays under its list",
+        "the node may use the network, and execute programs that inherit its system call filter",
         .enabled(if: geteuid() == 0, "needs root"))
     func node() throws {
         let results = try attempts(as: "node")

@@ -23,7 +23,7 @@ struct DocumentTests {
         ("volume-files", Confinement.volumeFilesCalls),
     ]
 
-    @Test("is the one of the documentation")
+    @Test("the system call list matches the documentation")
     func isDocumented() throws {
         var text = try String(contentsOf: Self.file, encoding: .utf8)
         let sections = Self.roles.map { ($0.name, Self.table($0.calls)) } + [("deadly", Self.deadly())]

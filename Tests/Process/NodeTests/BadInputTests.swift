@@ -6,9 +6,9 @@ import SidecarProtocol
 import Testing
 import Workloads
 
-@Suite("A node's bad days")
+@Suite("A node under bad input and faults")
 struct BadInputTests {
-    @Test("garbage closes its sender, and nobody else")
+    @Test("garbage closes only the connection that sent it")
     func garbage() throws {
         let node = try NodeProcess()
         let process = try node.start()

@@ -68,7 +68,7 @@ struct NodeLifeTests {
         #expect(eventually { kill(issuer, 0) != 0 })
     }
 
-    @Test("a connection keeps it, without a word said")
+    @Test("an idle open connection keeps the node running")
     func isKept() throws {
         let node = try NodeProcess()
         let process = try node.start()

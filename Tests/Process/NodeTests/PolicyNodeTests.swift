@@ -145,7 +145,7 @@ struct PolicyNodeTests {
         #expect(rolledBack.line("policy") == "policy \(older.head)")
     }
 
-    @Test("what can't be believed is refused with its reason, and nothing has changed")
+    @Test("an untrustworthy policy is refused with its reason, and the stored policy stays")
     func refused() throws {
         let domain = try Domain()
         let node = domain.node
@@ -187,7 +187,9 @@ struct PolicyNodeTests {
         #expect(eventually { file() == grown.bytes })
     }
 
-    @Test("two policies of one epoch are kept both, and only one that settles both is taken")
+    @Test(
+        "two conflicting policies of one epoch are both kept, and only a policy that settles both is accepted"
+    )
     func conflict() throws {
         let domain = try Domain()
         let node = domain.node

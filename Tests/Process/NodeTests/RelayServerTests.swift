@@ -24,7 +24,7 @@ struct RelayServerTests {
     }
 
     @Test(
-        "as many as fit are told to the callee's host, one more is reset, and none is passed where that is off"
+        "a relay announces calls up to its capacity, resets the next one, and passes none when it is off"
     )
     func limit() throws {
         let loop = MultiThreadedEventLoopGroup.singleton.next()

@@ -107,7 +107,7 @@ struct TopicTests {
         #expect(access(kept, F_OK) == 0)
     }
 
-    @Test("status counts what there is")
+    @Test("the node's status counts registrations, subscriptions, announcements, tombstones and certificates")
     func status() throws {
         let node = try NodeProcess()
         let process = try node.start()

@@ -18,7 +18,8 @@ struct LendingTests {
     }
 
     @Test(
-        "each comes with its own stream, more than fit one message, and works once its lender has closed it")
+        "each lent socket arrives with its own stream, across several messages, and works after the lender closes it"
+    )
     func arrive() throws {
         let pair = try LinkPair.established(isLocal: true)
         defer { pair.stop() }
@@ -50,7 +51,7 @@ struct LendingTests {
         }
     }
 
-    @Test("what the callee says in the end comes before the reset")
+    @Test("the callee's final account of a flow arrives before the reset")
     func account() throws {
         let pair = try LinkPair.established(isLocal: true)
         defer { pair.stop() }
@@ -68,7 +69,7 @@ struct LendingTests {
         #expect(own.reset == .finished)
     }
 
-    @Test("a callee without room says so, and is lent none until it has some again")
+    @Test("a caller stops lending sockets while the callee reports that it has no room")
     func noRoom() throws {
         let pair = try LinkPair.established(isLocal: true)
         defer { pair.stop() }
@@ -78,7 +79,7 @@ struct LendingTests {
         }
     }
 
-    @Test("a session ends where a socket is announced that can't come")
+    @Test("announcing a socket on a link that can't pass sockets is a protocol error")
     func absent() throws {
         let pair = try LinkPair.established()
         defer { pair.stop() }

@@ -59,7 +59,7 @@ struct PeerLinkLoadTests {
         }
     }
 
-    @Test("a peer that doesn't read what it makes us answer is closed at the limit")
+    @Test("a link whose peer doesn't read is closed at the limit of unsent bytes")
     func unreadAnswers() throws {
         let pair = try LinkPair.established()
         defer { pair.stop() }
@@ -79,7 +79,7 @@ struct PeerLinkLoadTests {
         }
     }
 
-    @Test("a state's messages of one turn may be far more than a peer that doesn't read is allowed")
+    @Test("a burst of state messages may exceed the limit of unsent bytes without closing the link")
     func largeState() throws {
         let pair = try LinkPair.established()
         defer { pair.stop() }

@@ -4,7 +4,9 @@ import SidecarLogic
 import Testing
 
 /// How far the sidecar trusts a stack that an attacker has taken over.
-@Suite("A lying user-space stack", .serialized, .enabled(if: World.isPermitted, "needs user namespaces"))
+@Suite(
+    "A user-space stack that violates the protocol", .serialized,
+    .enabled(if: World.isPermitted, "needs user namespaces"))
 struct LyingStackTests {
     private func begin(
         _ lie: String, _ prepare: @escaping @Sendable (StackClient) -> Void = { _ in }
@@ -25,7 +27,7 @@ struct LyingStackTests {
     }
 
     @Test(
-        "is ended, and nothing that it says is handed on",
+        "a stack that sends an invalid message is ended, and the message isn't passed on",
         arguments: [
             "version", "nonsense", "command", "foreign-source", "outside", "own-address", "egress-inside",
             "unasked-flow", "stray-descriptor",
@@ -42,7 +44,7 @@ struct LyingStackTests {
     }
 
     @Test(
-        "may open flows unasked only from its workload to where it serves",
+        "a stack may open flows without asking only from its workload to a served address",
         arguments: ["unserved-flow", "served-flow-of-another", "no-descriptor"])
     func liesWhereServed(lie: String) throws {
         let (bench, path) = try begin(lie) { $0.serve(StackClientTests.peer) }
@@ -59,7 +61,7 @@ struct LyingStackTests {
     }
 
     @Test(
-        "is ended when a flow isn't what was asked for",
+        "a stack is ended if a flow doesn't match its request",
         arguments: [
             "repeated", "unanswered-flow", "other-addresses", "no-descriptor", "pipe", "host-socket",
             "listener",
@@ -76,7 +78,7 @@ struct LyingStackTests {
         }
     }
 
-    @Test("the same words pass when they are true")
+    @Test("a stack that follows the protocol gets its flow opened")
     func truth() throws {
         let (bench, path) = try begin("truth")
         defer { end(bench, path) }

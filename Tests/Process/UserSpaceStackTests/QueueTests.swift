@@ -36,7 +36,7 @@ struct QueueTests {
         return sent
     }
 
-    @Test("so many messages wait, and the next is refused; then all come, in order")
+    @Test("messages queue up to the limit, the next is refused, and all arrive in order")
     func messages() {
         let (sender, other) = channel()
         defer { close(other) }
@@ -58,7 +58,7 @@ struct QueueTests {
         sender.channel.end()
     }
 
-    @Test("so many bytes wait, and no more")
+    @Test("queued bytes are capped at the limit")
     func bytes() {
         let (sender, other) = channel()
         defer { close(other) }
@@ -108,7 +108,9 @@ struct QueueTests {
         sender.channel.end()
     }
 
-    @Test("so many frames wait for the TAP, one more is dropped and counted, and the rest keep their order")
+    @Test(
+        "frames queue for the TAP up to the limit, the next is dropped and counted, and the rest keep their order"
+    )
     func frames() {
         var ends: [Int32] = [-1, -1]
         let kind = Int32(SOCK_SEQPACKET.rawValue | SOCK_NONBLOCK.rawValue | SOCK_CLOEXEC.rawValue)

@@ -17,7 +17,7 @@ import Workloads
 struct StackClientTests {
     static let peer = Endpoint(IPAddress(v4: 0xC612_0708), 80)
 
-    @Test("nothing runs until the first frame; then the workload is asked for, and served")
+    @Test("the stack process starts at the first frame, and then carries connections and datagrams")
     func firstFrame() throws {
         let bench = try ClientBench()
         defer { bench.stop() }
@@ -102,7 +102,9 @@ struct StackClientTests {
         #expect(settles())
     }
 
-    @Test("where an address is served nothing is asked, in the next process too, until it is withdrawn")
+    @Test(
+        "a served address is connected without asking the sidecar, also after a restart, until it is withdrawn"
+    )
     func served() throws {
         let bench = try ClientBench()
         defer { bench.stop() }
@@ -138,7 +140,7 @@ struct StackClientTests {
         #expect(bench.world.answer() == "ECONNREFUSED")
     }
 
-    @Test("a question of an ended process finds no answer in the next")
+    @Test("an answer meant for a dead stack process is ignored by its successor")
     func generations() throws {
         let bench = try ClientBench()
         defer { bench.stop() }
@@ -154,7 +156,7 @@ struct StackClientTests {
         #expect(bench.world.answer() == "ECONNREFUSED")
     }
 
-    @Test("an executable that isn't one is tried again, ever more slowly, and said")
+    @Test("a missing stack executable is retried, and each failure names its path")
     func noExecutable() throws {
         let bench = try ClientBench(executable: "/nowhere/mesh-sidecar")
         defer { bench.stop() }

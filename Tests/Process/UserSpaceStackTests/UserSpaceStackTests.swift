@@ -381,7 +381,7 @@ struct UserSpaceStackTests {
         #expect(world.run("connect \(Self.host.address) 7000 again").split(separator: " ").count == 2)
     }
 
-    @Test("frames of no sense leave the process serving")
+    @Test("the stack process keeps serving after junk frames")
     func junk() throws {
         let (world, sidecar) = try begin()
         sidecar.send(.allow(Self.host, .tcp, until: nil))
@@ -402,7 +402,7 @@ struct UserSpaceStackTests {
         #expect(world.isEventually("stack_state", "gone"))
     }
 
-    @Test("its one idle thread holds little memory of its own")
+    @Test("the idle stack process has one thread and under 2 MiB of anonymous memory")
     func memory() throws {
         let (world, _) = try begin()
         #expect(world.run("ping 198.18.0.1") == "pong")

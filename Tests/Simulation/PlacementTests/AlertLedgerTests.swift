@@ -45,7 +45,7 @@ struct AlertLedgerTests {
         }
     }
 
-    @Test("a trouble is told once and its end once, also when the sender is lost in between and comes back")
+    @Test("an alert and its resolution are each sent once, even if the sending host is lost and returns")
     func senderLost() {
         var world = World()
         world.run(["a", "b", "c"], [Self.crash])

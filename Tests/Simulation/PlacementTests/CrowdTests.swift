@@ -27,7 +27,9 @@ struct CrowdTests {
         world.hosts.indices.filter { !world.hosts[index].placer.isAlive(world.hosts[$0].name, at: world.now) }
     }
 
-    @Test("an idle host's heartbeats among 100 are those among 10, and a tenth of the hosts is replaced once")
+    @Test(
+        "idle heartbeat traffic per host barely grows from 10 to 100 hosts, and lost instances are replaced once"
+    )
     func loss() throws {
         // For the full size, run: PlacementProbe loss 10000 1000 1.
         let (few, many) = (
@@ -109,7 +111,7 @@ struct CrowdTests {
         #expect(world.tally.starts == 1 && world.tally.ends == 0, "\(world.tally.reasons)")
     }
 
-    @Test("random histories of six to ten hosts end with one of each")
+    @Test("random histories of six to ten hosts converge, without duplicate instances or overbooked hosts")
     func histories() throws {
         for seed: UInt64 in 1...40 {
             let history = try PlacementHistory(seed: seed, leastHosts: 6)

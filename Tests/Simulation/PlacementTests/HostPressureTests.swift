@@ -101,7 +101,8 @@ import Workloads
     }
 
     @Test(
-        "nothing more moves once the pressure has passed, nor where all hosts have it; new work still starts")
+        "no instance moves once pressure has passed or if all hosts are under pressure; new work still starts"
+    )
     func stays() throws {
         var world = try world(2, seed: 1)
         world.hosts[0].facts.details.pressure = HostPressure(.disk, isAcute: true)

@@ -38,13 +38,13 @@ struct HostStatusTests {
         return hostStatus
     }
 
-    @Test("is read as it was written")
+    @Test("a host status round-trips through its encoding")
     func round() throws {
         let hostStatus = try Self.hostStatus()
         #expect(try HostStatus(canonical: hostStatus.encoded()) == hostStatus)
     }
 
-    @Test("one of a later version is read, and what isn't known there takes no work")
+    @Test("a host status of a later version is read, and an unknown duty counts as cordoned")
     func later() throws {
         var fields = try CBORFields(try CBOR(canonical: try Self.hostStatus().encoded()), of: "sheet")
         fields[66] = .text("new")
@@ -53,7 +53,7 @@ struct HostStatusTests {
         #expect(read.duty == .cordoned && read.assignments.count == 1)
     }
 
-    @Test("one that has come in part is refused")
+    @Test("a truncated host status is refused")
     func damaged() throws {
         let bytes = try Self.hostStatus().encoded()
         for length in 0..<bytes.count {

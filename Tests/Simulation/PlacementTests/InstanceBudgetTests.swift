@@ -7,7 +7,7 @@ import Simulator
 import Testing
 import Workloads
 
-@Suite("Instances that stay ready")
+@Suite("Disruption budgets")
 struct InstanceBudgetTests {
     private func world(_ hosts: Int, seed: UInt64) -> PlacementWorld {
         var capacity = PlacementSettings.Reserve()
@@ -33,7 +33,7 @@ struct InstanceBudgetTests {
         ).count
     }
 
-    @Test("how many may be missing: shares are rounded up, as Kubernetes has them")
+    @Test("a budget's percentages are rounded up, as in Kubernetes")
     func amounts() throws {
         #expect(try budget("2").spared(of: 3) == 1)
         #expect(try budget("50%").spared(of: 3) == 1)
@@ -44,7 +44,7 @@ struct InstanceBudgetTests {
         #expect(throws: ConfigurationError.self) { try budget("few") }
     }
 
-    @Test("where none may be missing, each begins by the newer spec elsewhere before it ends")
+    @Test("with a budget of 100%, each new instance starts elsewhere before the old one stops")
     func changes() throws {
         for seed: UInt64 in 1...10 {
             var world = world(3, seed: seed)
@@ -65,7 +65,7 @@ struct InstanceBudgetTests {
         }
     }
 
-    @Test("on one host alone one at a time is changed all the same")
+    @Test("on a single host instances are updated one at a time, even if the budget spares none")
     func alone() throws {
         var world = world(1, seed: 1)
         var spec = PlacedSpec(workload: try WorkloadName(namespace: "default", name: "web"), version: 1)
@@ -119,7 +119,9 @@ struct InstanceBudgetTests {
         }
     }
 
-    @Test("what may never be missing isn't moved where it must not run twice, and says so")
+    @Test(
+        "an exclusive instance that its budget can't spare isn't moved, and the wait is reported as permanent"
+    )
     func never() throws {
         var world = world(2, seed: 1)
         var spec = PlacedSpec(workload: try WorkloadName(namespace: "default", name: "db"), version: 1)

@@ -7,7 +7,7 @@ import Simulator
 import Testing
 import Workloads
 
-@Suite("Instances by their work")
+@Suite("Autoscaling of instances")
 struct InstanceScalerTests {
     private static func range(_ texts: String...) throws -> InstanceRange {
         var range = InstanceRange()
@@ -41,7 +41,7 @@ struct InstanceScalerTests {
         return scaler.count
     }
 
-    @Test("so many times more as they use more than they are to, within a tenth nothing")
+    @Test("the instance count scales with the ratio of usage to target, with a tolerance of 10%")
     func ratio() throws {
         let range = try Self.range("least=1", "most=10", "processor=70%")
         #expect(count([usage(350), usage(350)], range) == 2)
@@ -55,14 +55,14 @@ struct InstanceScalerTests {
         #expect(count([InstanceScaler.Usage(processors: 0, memory: 120 << 20)], memory) == 3)
     }
 
-    @Test("the range holds, at both ends")
+    @Test("the instance count stays between its minimum and maximum")
     func ends() throws {
         let range = try Self.range("least=2", "most=4", "processor=70%", "down=0s")
         #expect(count([usage(9_000), usage(9_000)], range) == 4)
         #expect(count([usage(0), usage(0), usage(0)], range) == 2)
     }
 
-    @Test("one that has no figure yet makes no change larger")
+    @Test("an instance without a measurement never makes a scaling step larger")
     func unknown() throws {
         let range = try Self.range("least=1", "most=10", "processor=70%", "down=0s")
         // Triple load, and two instances that have just started: 1,050 at 350 each needs three.
@@ -72,7 +72,7 @@ struct InstanceScalerTests {
         #expect(count([nil, nil], range) == 2)
     }
 
-    @Test("fewer once that was enough for five minutes, or for as long as is said")
+    @Test("scaling down waits five minutes by default, and both directions honour a configured delay")
     func timeout() throws {
         let range = try Self.range("least=1", "most=10", "processor=70%")
         let idle = [usage(10), usage(10), usage(10)]
@@ -85,7 +85,7 @@ struct InstanceScalerTests {
         #expect(count([usage(700)], slow, after: 75) == 2)
     }
 
-    @Test("at most twice as many at once, or four more")
+    @Test("one scaling step at most doubles the instances, or adds four")
     func leaps() throws {
         let range = try Self.range("least=1", "most=100", "processor=70%")
         #expect(count([usage(35_000)], range) == 5)
@@ -93,7 +93,7 @@ struct InstanceScalerTests {
     }
 
     @Test(
-        "hosts that share a workload have as many as its work takes, also once the one that decides is gone")
+        "a workload across hosts scales to its load, even after the deciding host is lost")
     func hosts() throws {
         var capacity = PlacementSettings.Reserve()
         capacity.memory = 64 << 30

@@ -70,7 +70,7 @@ struct JournalTests {
         #expect(all(journal).map(\.text) == ["old", "new"])
     }
 
-    @Test("last output of a shared page open for its readers alone")
+    @Test("the last output in a shared history page can be decrypted only by its readers")
     func seal() throws {
         let readers = (1...3).map { SealKey(of: SigningKeyPair(seed: [UInt8](repeating: $0, count: 32))) }
         let entries = [Self.entry("a/web", "ended", output: "hunter2", after: 0)]

@@ -71,7 +71,7 @@ import Workloads
         #expect(outcomes { $0.password = "" } == [.waitsForBackup(age: 30, place: "/mnt/backups")])
     }
 
-    @Test("20 hosts with 500 workloads, half of them with a copy")
+    @Test("the forecast handles 20 hosts with 500 workloads, half of them with a copy")
     func large() {
         var statuses = (0..<20).map { HostStatus(host: "h\($0)", begun: 1) }
         var (list, members) = (PlacedList(), [VolumeGroup.Member]())

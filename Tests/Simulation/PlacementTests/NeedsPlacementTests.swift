@@ -73,7 +73,7 @@ struct NeedsPlacementTests {
         }
     }
 
-    @Test("after a loss of power, and after a stop, it waits for what it needs")
+    @Test("after a power loss or a stop, a workload waits for its dependencies before it starts")
     func reboot() throws {
         for seed: UInt64 in 1...10 {
             let (begun, database, page) = try begin(seed: seed)

@@ -176,7 +176,9 @@ extension [UInt8] {
         #expect(domain.repairers(order) == ["a"])
     }
 
-    @Test("plain text needs a living host that has signed that it is old, and that may run the workload")
+    @Test(
+        "an order is stored in plain text only for a live host of an earlier release that may run the workload"
+    )
     func earlier() throws {
         func isPlain(_ names: String, readsSealed: Bool = false, isAlive: Bool = true) throws -> Bool {
             var known = KnownHost(name: "o", issuerKeyID: [], at: JournalTests.begin)

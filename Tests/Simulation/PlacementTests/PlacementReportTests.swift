@@ -7,7 +7,7 @@ import Simulator
 import Testing
 import Workloads
 
-@Suite("Placement: failures that others had")
+@Suite("Placement failures known from other orchestrators")
 struct PlacementReportTests {
     private func world(_ hosts: Int, seed: UInt64 = 1) -> PlacementWorld {
         var capacity = PlacementSettings.Reserve()
@@ -55,7 +55,7 @@ struct PlacementReportTests {
     }
 
     @Test(
-        "a host that dies between its question and the answer leaves one process, and nothing that is asked for"
+        "a host that dies during a reservation leaves at most one process, and no stale reservation"
     )
     func asker() throws {
         for delay: UInt64 in 0..<15 {
@@ -83,7 +83,7 @@ struct PlacementReportTests {
         }
     }
 
-    @Test("a host whose clock was set back is believed")
+    @Test("a host that restarts with its clock set back is still accepted by the others")
     func clock() throws {
         var world = world(3)
         for name in ["a", "b", "c"] { world.apply(try spec(name), on: 0) }
@@ -140,7 +140,7 @@ struct PlacementReportTests {
 
     // MARK: What must never run twice
 
-    @Test("what must never run twice waits for its host, through cuts, deaths and pauses")
+    @Test("an exclusive workload waits for its host through partitions, crashes and pauses")
     func exclusive() throws {
         for seed: UInt64 in 1...10 {
             var world = world(4, seed: seed)
@@ -162,7 +162,7 @@ struct PlacementReportTests {
         }
     }
 
-    @Test("moved by an operator, it ends before it begins elsewhere")
+    @Test("an exclusive workload that an operator moves stops before it starts elsewhere")
     func move() throws {
         var world = world(3)
         world.apply(try spec("db", home: "h1"), on: 0)

@@ -79,7 +79,7 @@ struct PlacementWorldTests {
         }
     }
 
-    @Test("a cut ends nothing that ran; doubles are gone once it is healed")
+    @Test("a partition stops no running instance, and duplicates are removed once it heals")
     func cut() throws {
         for seed: UInt64 in 1...20 {
             var world = world(4, seed: seed)
@@ -108,7 +108,7 @@ struct PlacementWorldTests {
         #expect(world.shortcomings.isEmpty, "\(world.shortcomings)")
     }
 
-    @Test("a host with a full disk wins, fails, and another one runs it")
+    @Test("a workload that fails to start on a host with a full disk is run by another host")
     func sick() throws {
         for sick in 0..<3 {
             var world = world(3)
@@ -150,7 +150,7 @@ struct PlacementWorldTests {
         #expect(fewest == 2 && world.shortcomings.isEmpty, "\(fewest) \(world.shortcomings)")
     }
 
-    @Test("random histories end with one of each in 20 s, and nothing reserved for nobody")
+    @Test("random histories converge within 20 s, and no host is overbooked")
     func histories() throws {
         var slowest = MonotonicTime.Duration.milliseconds(0)
         for seed: UInt64 in 1...150 {

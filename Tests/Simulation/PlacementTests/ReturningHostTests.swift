@@ -17,7 +17,7 @@ struct ReturningHostTests {
 
     // MARK: Heartbeats
 
-    @Test("a heartbeat keeps only the status of its own run alive, and one of an earlier release any")
+    @Test("a heartbeat keeps only its own run's status alive, unless it comes from an earlier release")
     func ownRun() {
         for (run, isAlive) in [(10, true), (20, false), (nil, true)] as [(UInt64?, Bool)] {
             var placer = HostPlacer(host: "a", begun: 1)

@@ -23,7 +23,7 @@ import Workloads
     ]
 
     @Test(
-        "the older claim holds on every host, a bad site fails alone, and a guard closes",
+        "the older owner of a site wins on every host, a bad site fails alone, and a guarded site fails closed",
         arguments: 1...UInt64(20))
     func seeds(_ seed: UInt64) throws {
         var world = SiteWorld()

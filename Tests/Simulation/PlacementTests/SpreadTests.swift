@@ -78,7 +78,7 @@ import Workloads
     }
 
     @Test(
-        "a link that fails for just too long starts programs the first time alone, and a death is still noticed"
+        "a flapping link causes replacement starts only the first time, and a real death is still detected"
     )
     func falseAlarms() throws {
         var world = world(2, seed: 1)

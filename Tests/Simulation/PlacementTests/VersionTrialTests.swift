@@ -7,7 +7,7 @@ import Simulator
 import Testing
 import Workloads
 
-@Suite("Versions that have to show that they work")
+@Suite("Trials of new versions")
 struct VersionTrialTests {
     private static let lives: [MonotonicTime.Duration] = [.milliseconds(0), .milliseconds(400), .seconds(4)]
 
@@ -44,7 +44,8 @@ struct VersionTrialTests {
         }
     }
 
-    @Test("a version that fails takes one instance, and its successor heals all", arguments: lives)
+    @Test(
+        "a failing version takes down only one instance, and the next version restores all", arguments: lives)
     func instances(_ life: MonotonicTime.Duration) throws {
         for (hosts, count) in [(3, 2), (2, 2), (1, 2), (3, 5), (5, 3)] {
             var world = world(hosts, seed: UInt64(hosts * 10 + count))
@@ -90,7 +91,7 @@ struct VersionTrialTests {
         #expect(serving(world) == 1 && world.shortcomings.isEmpty, "\(world.shortcomings)")
     }
 
-    @Test("where each host has one, they change one host after the other", arguments: lives)
+    @Test("a workload with an instance on every host is updated one host at a time", arguments: lives)
     func eachHost(_ life: MonotonicTime.Duration) throws {
         var world = world(4)
         world.brokenVersions[2] = life
@@ -108,7 +109,7 @@ struct VersionTrialTests {
         #expect(world.hosts.flatMap(\.programs.values).allSatisfy { $0.launch.version == 3 })
     }
 
-    @Test("what is ill itself changes without waiting")
+    @Test("instances that are already failing are updated without waiting")
     func ill() throws {
         var world = world(3)
         world.brokenVersions[2] = .milliseconds(0)

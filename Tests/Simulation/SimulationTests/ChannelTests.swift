@@ -39,7 +39,9 @@ import Workloads
         #expect(world.violations.isEmpty, "\(world.violations)")
     }
 
-    @Test("each end ends it by its configuration, and begins it again", arguments: Seeds.through(10))
+    @Test(
+        "a reload at either end closes the channel's flow, and restoring the config reopens it",
+        arguments: Seeds.through(10))
     func reload(seed: UInt64) {
         let world = World(seed: seed)
         let shop = world.launch(Self.configuration("shop", publishes: ["orders"]))
@@ -62,7 +64,7 @@ import Workloads
         #expect(world.violations.isEmpty, "\(world.violations)")
     }
 
-    @Test("a subscriber that was passed over is heard of once the publisher names its channel")
+    @Test("a publisher connects to an existing subscriber once a reload adds that subscriber's channel")
     func widened() {
         let world = World(seed: 5)
         let shop = world.launch(Self.configuration("shop", publishes: ["news"]))

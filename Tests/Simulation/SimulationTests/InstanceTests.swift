@@ -62,7 +62,7 @@ import Workloads
     private struct Unanswered: Error {}
 
     @Test(
-        "where one of two hangs, a caller waits a second once, and no call is lost",
+        "if one of two instances hangs, a caller is delayed once by a second, and no call is lost",
         arguments: Seeds.through(3, long: 20))
     func hung(seed: UInt64) throws {
         let world = World(seed: seed)
@@ -88,7 +88,7 @@ import Workloads
     }
 
     @Test(
-        "a tool that joins, or a replica that starts, takes no caller from one that serves",
+        "an instance that isn't listening yet gets no calls while another one serves",
         arguments: Seeds.through(3, long: 20)
     )
     func starting(seed: UInt64) throws {
@@ -131,7 +131,7 @@ import Workloads
         #expect(world.violations.isEmpty)
     }
 
-    @Test("while one after the other ends and comes, no call is refused", arguments: Seeds.through(20))
+    @Test("no call is refused during a rolling replacement of instances", arguments: Seeds.through(20))
     func rolling(seed: UInt64) throws {
         let world = World(seed: seed)
         var instances = [world.launch(Self.web()), world.launch(Self.web())]
@@ -156,7 +156,7 @@ import Workloads
         #expect(world.violations.isEmpty)
     }
 
-    @Test("instances whose hosts were reset take no place of those that come, however many they are")
+    @Test("any number of vanished instances doesn't keep a caller from reaching a new one")
     func vanished() throws {
         let world = World(seed: 6)
         let client = world.launch(Self.client())

@@ -14,7 +14,7 @@ struct MeetingWorldTests {
         #expect(duration != nil, "\(history.world.shortcomings) after \(history.steps)")
     }
 
-    @Test("hosts that have all moved need multicast to find each other, and a while once there is some")
+    @Test("hosts that have all changed address reconnect only with multicast, within 70 s of its return")
     func lanAnnouncements() throws {
         var world = MeetingWorld(hosts: 3, seed: 1)
         world.run(for: .seconds(5))

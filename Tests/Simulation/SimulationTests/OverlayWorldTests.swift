@@ -5,7 +5,7 @@ import Testing
 
 @Suite("Updates among many nodes that have few neighbours")
 struct OverlayWorldTests {
-    @Test("reaches all, also after a third has vanished, and loads nobody much")
+    @Test("an update reaches all nodes, even after 30% vanish, and no node sends far more than the median")
     func reaches() {
         var world = OverlayWorld(OverlaySettings(nodes: 200))
         world.form()
@@ -20,7 +20,7 @@ struct OverlayWorldTests {
     }
 
     @Test(
-        "reaches all honest ones where a fifth drops, delays, replays or forges, beside other domains and releases"
+        "updates reach all honest nodes when a fifth drop, delay, replay or forge, beside other domains and releases"
     )
     func hostile() {
         var settings = OverlaySettings(nodes: 200)
@@ -37,7 +37,7 @@ struct OverlayWorldTests {
         #expect(world.replacements > 0 && world.honestReplacements == 0)
     }
 
-    @Test("is the same in both halves again once they are no longer cut off from each other")
+    @Test("both sides of a partition converge after it heals")
     func heals() {
         var world = OverlayWorld(OverlaySettings(nodes: 200))
         world.form()
@@ -49,7 +49,7 @@ struct OverlayWorldTests {
         #expect(world.differing == 0)
     }
 
-    @Test("is the same for the same seed")
+    @Test("the overlay simulation is deterministic for a seed")
     func repeats() {
         let counts = (0..<2).map { _ in
             var world = OverlayWorld(OverlaySettings(nodes: 50))

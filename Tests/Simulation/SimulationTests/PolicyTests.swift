@@ -28,7 +28,7 @@ import Testing
     }
 
     @Test(
-        "it reaches all, cuts what it denies at both ends, and resets nothing else",
+        "a policy reaches all sidecars, cuts denied flows at both ends, and resets nothing else",
         arguments: Seeds.through(10))
     func spreads(seed: UInt64) throws {
         let (world, web, clients) = try Self.world(seed: seed, callers: 7)
@@ -75,7 +75,7 @@ import Testing
         #expect(world.violations.isEmpty)
     }
 
-    @Test("whatever is cut off from whom, in the end all hold the newest", arguments: Seeds.through(20))
+    @Test("after random partitions all sidecars end with the newest policy", arguments: Seeds.through(20))
     func converges(seed: UInt64) throws {
         let (world, web, clients) = try Self.world(seed: seed, callers: 5)
         for epoch in UInt64(1)...4 {

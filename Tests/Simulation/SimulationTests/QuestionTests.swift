@@ -65,7 +65,7 @@ import Workloads
     }
 
     @Test(
-        "one that comes while the callee is being asked has a question of its own",
+        "a connection made while the callee is being asked about its port triggers a new query",
         arguments: Seeds.through(20))
     func meanwhile(seed: UInt64) throws {
         let pair = try Pair(seed: seed, callsPort: false)
@@ -82,7 +82,7 @@ import Workloads
     }
 
     @Test(
-        "a callee of the first release is asked too, and a caller of it answered",
+        "port queries work with a callee or a caller of the first release",
         arguments: Seeds.through(20))
     func early(seed: UInt64) throws {
         let pair = try Pair(seed: seed, callsPort: false, early: seed.isMultiple(of: 2) ? [0] : [1])
@@ -92,7 +92,7 @@ import Workloads
     }
 
     @Test(
-        "a callee that says nothing holds nobody indefinitely, nor does one that is gone",
+        "a connection to a hung or dead callee is refused in bounded time",
         arguments: Seeds.through(20))
     func silent(seed: UInt64) throws {
         let pair = try Pair(seed: seed, callsPort: false)

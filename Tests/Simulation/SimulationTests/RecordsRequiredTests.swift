@@ -23,7 +23,7 @@ import Workloads
     }
 
     @Test(
-        "a pressed end that requires records opens no flow, says why, and leaves open ones alone",
+        "a sidecar that can't write required records refuses new flows with a reason, and keeps open ones",
         arguments: ["web", "client"])
     func refused(_ pressed: String) throws {
         let world = World(seed: 3)
@@ -59,7 +59,7 @@ import Workloads
         #expect(Self.opens(world, client) == 1 && Self.opens(world, web) == 1)
     }
 
-    @Test("no flow leaves the mesh meanwhile: each permission ends, and comes back with its own end")
+    @Test("egress is suspended while required records can't be written, and resumes with its original expiry")
     func egress() throws {
         var configuration = MeetExchangeCutTests.client()
         configuration.records = .required

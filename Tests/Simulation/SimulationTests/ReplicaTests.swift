@@ -41,7 +41,7 @@ import Workloads
     }
 
     @Test(
-        "in whatever order the parts of sidecars come, their replicas hear each other",
+        "replicas reach each other whatever the order in which their sidecars' parts start",
         arguments: Seeds.through(40))
     func scatteredStarts(seed: UInt64) {
         let world = World(seed: seed)
@@ -119,7 +119,7 @@ import Workloads
         #expect(world.sidecars[0].replicas == others.subtracting([world.sidecars[ended].instance]))
     }
 
-    @Test("the state takes as many peers as there are sessions for, and a domain hosts")
+    @Test("the peer limits of replicas and gossip fit the maximum number of hosts")
     func limits() {
         #expect(Limits.replicaPeersMaximum == Limits.registeredHostsMaximum - 1)
         #expect(Limits.gossipPeersMaximum >= Limits.replicaPeersMaximum)

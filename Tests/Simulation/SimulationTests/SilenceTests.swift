@@ -77,7 +77,7 @@ import Workloads
     private struct Unanswered: Error {}
 
     @Test(
-        "after a quiet moment the next call waits for a second, and gets through",
+        "when an idle session's path dies, the next call succeeds after about a second",
         arguments: Seeds.through(20))
     func quiet(seed: UInt64) throws {
         let pair = try Pair(seed: seed)
@@ -99,7 +99,7 @@ import Workloads
         #expect(pair.isBack(within: .seconds(3)))
     }
 
-    @Test("what is open goes on where the path comes back", arguments: Seeds.through(20))
+    @Test("an open flow survives if its dead path comes back", arguments: Seeds.through(20))
     func back(seed: UInt64) throws {
         let pair = try Pair(seed: seed)
         #expect(pair.call(within: .seconds(1)) != nil)
@@ -126,7 +126,9 @@ import Workloads
         #expect(pair.world.sidecars[pair.client].flows.count == (answers ? 2 : 1))
     }
 
-    @Test("it ends where one of the two has left its address", arguments: Seeds.through(20))
+    @Test(
+        "a flow on a dead path is closed once either end has changed its address",
+        arguments: Seeds.through(20))
     func gone(seed: UInt64) throws {
         let pair = try Pair(seed: seed)
         #expect(pair.call(within: .seconds(1)) != nil)
@@ -138,7 +140,7 @@ import Workloads
         #expect(try #require(pair.call(within: .seconds(1))) < .milliseconds(50))
     }
 
-    @Test("a program that takes nothing leads to no second session", arguments: Seeds.through(10))
+    @Test("a callee that doesn't accept connections causes no second session", arguments: Seeds.through(10))
     func stuck(seed: UInt64) throws {
         let pair = try Pair(seed: seed)
         pair.world.starting(port: Self.port, of: pair.server)

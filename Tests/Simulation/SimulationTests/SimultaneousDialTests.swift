@@ -25,7 +25,7 @@ import Workloads
         return (world, [left, right])
     }
 
-    @Test("two that dial each other at once end with one session", arguments: Seeds.through(30))
+    @Test("two sidecars that dial each other at once end up with one session", arguments: Seeds.through(30))
     func oneSession(seed: UInt64) throws {
         let (world, sidecars) = Self.pair(seed: seed)
         let queries = [world.ask(sidecars[0], "right.mesh"), world.ask(sidecars[1], "left.mesh")]

@@ -10,7 +10,7 @@ import Testing
 
         """
 
-    @Test("a Procfile is known by its name, as people call them")
+    @Test("a Procfile is recognized by its common file names, or by its content")
     func names() {
         for name in ["Procfile", "/a/Procfile", "a/Procfile.dev", "procfile", "Procfile-web", "dev.Procfile"]
         {

@@ -96,7 +96,7 @@ import Workloads
         #expect(program.restart == .onFailure)
     }
 
-    @Test("what goes into the background is held, and what can't be had is said with its line")
+    @Test("a forking service runs under hold, and unsupported settings are noted with their lines")
     func notes() throws {
         let program = try ServiceReaderTests.read(
             """
@@ -204,7 +204,7 @@ import Workloads
         #expect(program.environment.contains("SYSTEMCTL_SKIP_REDIRECT=1") && program.notes.isEmpty)
     }
 
-    @Test("a unit that stands for others says so, and targets say nothing about a run")
+    @Test("an umbrella unit gets a note that names its instances, and ordering after a target gets none")
     func others() throws {
         let note = try ServiceReaderTests.read(
             "Type=oneshot\nExecStart=/bin/true", unit: "postgresql.service"
@@ -216,7 +216,7 @@ import Workloads
     }
 
     @Test(
-        "what is wrong has its line",
+        "an error in a unit file names its line",
         arguments: [
             ("Type=simple", 1), ("ExecStart=/bin/a %y", 2), ("ExecStart=/bin/a\nLimitNOFILE=many", 3),
             ("ExecStart=/bin/a\nnonsense", 3), ("EnvironmentFile=/none\nExecStart=/bin/a", 2),

@@ -22,7 +22,7 @@ import Testing
     }
 
     @Test(
-        "other lines are neither",
+        "a malformed first line is neither a request nor a response",
         arguments: [
             "", "SSH-2.0-x", "GET /", "GET / x HTTP/1.1", "PRI * HTTP/2.0", "HTTP/1.1", "HTTP/1.1 abc",
         ])

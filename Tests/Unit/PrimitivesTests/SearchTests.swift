@@ -2,7 +2,7 @@ import Primitives
 import Testing
 
 struct SearchTests {
-    @Test("searches find what the standard library's find, in each text of up to six of two letters")
+    @Test("subsequence searches match the standard library's on all binary sequences of up to six elements")
     func asStandard() {
         let texts: [[Int]] = (1..<128).map { number in
             String(number, radix: 2).dropFirst().map { $0 == "1" ? 1 : 0 }

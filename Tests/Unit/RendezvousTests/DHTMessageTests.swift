@@ -4,7 +4,7 @@ import Testing
 
 @testable import Rendezvous
 
-@Suite("What nodes of the hash table say")
+@Suite("DHT messages")
 struct DHTMessageTests {
     private let here = DHTEndpoint(compact: [192, 0, 2, 7, 0x1C, 0xE8])!
     private static func key(_ text: String) -> DHTKey { DHTKey(Array(text.utf8))! }
@@ -13,7 +13,7 @@ struct DHTMessageTests {
 
     /// As BEP-5 spells them.
     @Test(
-        "is written and read as published",
+        "DHT queries are encoded and decoded as the specification shows",
         arguments: [
             (DHTMessage.Question.ping, "d1:ad2:id20:abcdefghij0123456789e1:q4:ping1:t2:aa1:y1:qe"),
             (
@@ -45,7 +45,7 @@ struct DHTMessageTests {
     }
 
     @Test(
-        "what isn't such a message is nothing",
+        "a malformed DHT message is rejected",
         arguments: [
             "", "i1e", "d1:t2:aa1:y1:qe", "d1:t2:aa1:y1:xe", "d1:t2:aa1:y1:re",
             "l" + String(repeating: "l", count: 9_000),

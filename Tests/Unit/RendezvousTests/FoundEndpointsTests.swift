@@ -3,13 +3,13 @@ import Testing
 
 @testable import Rendezvous
 
-@Suite("What is done with found addresses, and when the table is asked")
+@Suite("Endpoints found in the DHT, and the search schedule")
 struct FoundEndpointsTests {
     private func time(_ seconds: UInt64) -> MonotonicTime {
         MonotonicTime(nanoseconds: seconds * 1_000_000_000)
     }
 
-    @Test("junk costs six dials a minute, and a host that several nodes name comes first")
+    @Test("junk addresses get six dials a minute, and an address that several nodes report is dialled first")
     func junk() {
         var endpoints = FoundEndpoints()
         var number = 0
@@ -29,7 +29,7 @@ struct FoundEndpointsTests {
         #expect(endpoints.wanted.contains("host:1"))
     }
 
-    @Test("one that leads nowhere is dialled after pauses that double, and forgotten once nobody names it")
+    @Test("an unreachable endpoint is redialled with doubling pauses, and forgotten once no node reports it")
     func pauses() {
         var endpoints = FoundEndpoints()
         endpoints.name(["a:1"], at: time(0))
@@ -47,7 +47,7 @@ struct FoundEndpointsTests {
     }
 
     @Test(
-        "a host that misses others asks soon, then less and less; one that has all of them, as the table forgets"
+        "a host that misses peers searches soon and backs off, and otherwise searches every 15 minutes"
     )
     func plan() {
         var plan = SearchPlan(at: time(0))

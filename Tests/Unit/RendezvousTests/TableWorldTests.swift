@@ -4,7 +4,7 @@ import Testing
 
 @testable import Rendezvous
 
-@Suite("Hosts find each other by a hash table")
+@Suite("Host discovery through the DHT")
 struct TableWorldTests {
     /// Three hosts that know six nodes each; the last one looks after the others have announced themselves.
     private func meet(_ world: inout TableWorld) -> (found: [Set<DHTEndpoint>], endpoints: Set<DHTEndpoint>) {
@@ -24,7 +24,7 @@ struct TableWorldTests {
         return (hosts.map { world.found[$0]?[key] ?? [] }, endpoints)
     }
 
-    @Test("among 300 nodes, in seconds, and with a few dozen datagrams")
+    @Test("hosts find each other among 300 nodes, with fewer than 120 datagrams each")
     func finds() throws {
         var world = TableWorld(seed: 1)
         world.grow(to: 300)
@@ -39,7 +39,7 @@ struct TableWorldTests {
     }
 
     @Test(
-        "where a tenth of all datagrams is lost, and of the nodes some are silent and some lie",
+        "hosts find each other despite 10% packet loss and silent or lying nodes",
         arguments: 1...4)
     func unfriendly(seed: UInt64) {
         var world = TableWorld(seed: seed)
@@ -49,7 +49,7 @@ struct TableWorldTests {
         for found in found { #expect(endpoints.subtracting(found).count == 0) }
     }
 
-    @Test("whoever only asks answers nobody, and gets into nobody's table")
+    @Test("a read-only node answers no query, and enters no routing table")
     func onlyAsks() {
         var world = TableWorld(seed: 7)
         world.grow(to: 40)

@@ -76,7 +76,7 @@ import Workloads
         #expect(host.running(web) == [] && host.progress(web).state == .done)
     }
 
-    @Test("one is changed only while enough others are ready, and one that isn't ready at once")
+    @Test("a ready instance is updated only while enough others are ready, and an unready one immediately")
     func budget() throws {
         var (host, web) = try running { web in
             web.placement.budget = InstanceBudget(.number(2))

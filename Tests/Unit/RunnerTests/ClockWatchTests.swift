@@ -8,7 +8,7 @@ import Workloads
 
 @Suite("Launches after a step of the clock") struct ClockWatchTests {
     @Test(
-        "one that couldn't start its program tries again at once, and a program that has failed doesn't",
+        "after a clock step a launch that couldn't start retries at once, but a failed program doesn't",
         arguments: [Int32(125), 1])
     func step(_ code: Int32) throws {
         var spec = WorkloadSpec(

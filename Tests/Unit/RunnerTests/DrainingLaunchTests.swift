@@ -6,7 +6,7 @@ import Testing
 @Suite("A launch that delivers its program's last bytes")
 struct DrainingLaunchTests {
     @Test(
-        "it is left alone until its workload stops, then told to give up after the stop timeout, and then killed"
+        "a draining launch is left alone until its workload stops, told to give up after the timeout, then killed"
     )
     func signals() throws {
         let start = MonotonicTime(nanoseconds: 1)

@@ -27,7 +27,8 @@ import Workloads
         #expect((720...740).contains(count))
     }
 
-    @Test("a program that starts is asked soon and ever more seldom, and has the time of its retries")
+    @Test(
+        "a starting program is checked with growing intervals, and is unhealthy only after its retries' time")
     func starts() {
         var watch = HealthWatch(Self.check(), at: Self.begin)
         var pauses: [UInt64] = []

@@ -52,7 +52,7 @@ import Workloads
         #expect(supervisor.next == now + .milliseconds(100))
     }
 
-    @Test("what can't be started is tried again as what ends at once")
+    @Test("a program that can't be started is retried with the same backoff as one that exits at once")
     func notStarted() {
         var supervisor = InstanceSupervisor()
         _ = supervisor.keep(
@@ -68,7 +68,7 @@ import Workloads
     }
 
     @Test(
-        "the restart policy decides by how it ended",
+        "the restart policy decides by how the program exited",
         arguments: [
             (WorkloadSpec.Restart.always, ProcessEnd.exited(code: 0, said: ""), true),
             (.onFailure, .exited(code: 0, said: ""), false), (.onFailure, .exited(code: 1, said: ""), true),
@@ -121,7 +121,7 @@ import Workloads
         #expect(supervisor.orders(at: later) == [.start(InstanceSupervisorTests.web)])
     }
 
-    @Test("what is forgotten goes once it has ended, and comes back where it is wished for meanwhile")
+    @Test("a removed instance is dropped once it has exited, or restarted if it was applied again meanwhile")
     func forgets() {
         var supervisor = InstanceSupervisorTests.running()
         _ = supervisor.forget(InstanceSupervisorTests.web, at: InstanceSupervisorTests.begin)
@@ -147,7 +147,7 @@ import Workloads
         #expect(desiredAgain.kept.isEmpty)
     }
 
-    @Test("at the host's end all are ended, none is started, and all stay wanted")
+    @Test("a host's shutdown stops all instances and starts none, but keeps them marked as wanted")
     func closes() {
         var supervisor = InstanceSupervisorTests.running()
         #expect(

@@ -98,7 +98,7 @@ struct JobRunTests {
     }
 
     @Test(
-        "no host begins a run that it knows to have begun, and all come to its end",
+        "no host starts a job run that it knows has begun, and all hosts learn how it ended",
         arguments: 1...200 as ClosedRange<UInt64>)
     func gossip(seed: UInt64) throws {
         var random = SeededRandom(seed: seed)
@@ -136,7 +136,7 @@ struct JobRunTests {
         #expect(ledgers[1].records.isEmpty)
     }
 
-    @Test("a time that another host has followed isn't made up for, unless that host's clock was far ahead")
+    @Test("a scheduled run that another host has made isn't repeated, unless that host's clock was far ahead")
     func schedule() throws {
         var schedule = Schedule()
         try schedule.read("@every 60s")

@@ -52,7 +52,7 @@ import Workloads
         #expect(files.load { _ in }.isEmpty)
     }
 
-    @Test("that something is stopped is written where it stands, which a full disk has room for")
+    @Test("a stop is saved in place, so that it needs no free disk space")
     func stopsInPlace() throws {
         defer { finish() }
         let spec = InstanceSupervisorTests.spec()
@@ -83,7 +83,7 @@ import Workloads
         #expect(try #require(uses.times(of: [name], inUse: [])[name]) > 7)
     }
 
-    @Test("an end that no start follows is known until the next start")
+    @Test("a program's final exit status is stored until its next start")
     func ends() throws {
         defer { finish() }
         let name = InstanceSupervisorTests.name

@@ -14,7 +14,7 @@ import Workloads
         return check
     }
 
-    @Test("a need that no order meets is told at once, as are a stopped workload and a circle")
+    @Test("an unknown, stopped or circular dependency is reported immediately")
     func hopeless() throws {
         var host = LoneHost()
         let web = try LoneHost.spec("web", needs: ["db"])
@@ -26,7 +26,7 @@ import Workloads
         #expect(host.progress(web).waitReason == .need(web.needs[0], .waits(isStuck: true)))
     }
 
-    @Test("started is a program that runs, whatever its check says; a later start waits again")
+    @Test("a started dependency only has to run, whatever its health, and is checked again at each start")
     func started() throws {
         var host = LoneHost()
         var (web, database) = (try LoneHost.spec("web", needs: ["db"]), try LoneHost.spec("db"))
@@ -42,7 +42,7 @@ import Workloads
         #expect(host.running(web) == [] && host.progress(web).waitReason?.isStuck == true)
     }
 
-    @Test("healthy is what its check says, and an ill one holds it up for as long")
+    @Test("a healthy dependency blocks its dependent for as long as its check fails")
     func healthy() throws {
         var host = LoneHost()
         var database = try LoneHost.spec("db")
@@ -60,7 +60,7 @@ import Workloads
     }
 
     @Test(
-        "completed is an end with exit code 0, and any other one is told",
+        "a completed dependency needs exit code 0, and any other exit is reported as stuck",
         arguments: [
             ProcessEnd.exited(code: 3, said: "no table"), .killed(signal: 15), .exited(code: 0, said: ""),
         ])

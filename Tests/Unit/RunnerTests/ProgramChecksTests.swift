@@ -64,7 +64,7 @@ import Workloads
         #expect(supervisor.kept[Self.web]?.report(at: later).health?.reason == "queue: full")
     }
 
-    @Test("one that is unhealthy is ended alone, and has its time to begin again")
+    @Test("an unhealthy program is stopped without the others, and gets a new start period")
     func health() throws {
         var supervisor = Self.supervisor()
         var now = Self.begin

@@ -23,7 +23,7 @@ import Testing
         }
     }
 
-    @Test("what is none is refused, and never waited for")
+    @Test("a malformed reply is refused instead of waiting for more bytes")
     func malformed() {
         for text in ["hello\r\n", "$x\r\n", "*1\r\n*1\r\n*1\r\n*1\r\n*1\r\n", "\n", "$99999999\r\n"] {
             var reader = RedisReplies()

@@ -8,7 +8,7 @@ import Testing
     private func at(_ seconds: UInt64) -> MonotonicTime { MonotonicTime(nanoseconds: 0) + .seconds(seconds) }
 
     @Test(
-        "each counts once it has lasted its time without a break, and at once after a runner's restart",
+        "a reported problem counts after lasting for its delay, or at once if it was known before a runner restart",
         arguments: [
             (Trouble.Kind.site, UInt64(30)), (.severalHomes, 30), (.waiting, 60), (.takeover, 300),
             (.copy, 300),

@@ -17,7 +17,7 @@ import Workloads
 
     private static func utc(_ zone: String?, _ moment: Int64) -> Int64 { 0 }
 
-    @Test("times are followed once, also those that passed while nobody was there")
+    @Test("each scheduled time fires once, including times missed while no runner was running")
     func follows() throws {
         let name = InstanceSupervisorTests.name
         let schedule = try TimetableTests.spec(.forbid).schedule
@@ -76,7 +76,7 @@ import Workloads
         #expect(supervisor.orders(at: begin) == [])
     }
 
-    @Test("a time that comes while it runs replaces it, or has another run beside it")
+    @Test("a run that is due while another is active replaces it or runs beside it, as overlap says")
     func overlaps() throws {
         let begin = TimetableTests.begin
         let web = TimetableTests.web

@@ -14,7 +14,7 @@ import Testing
         #expect(ProcessUsage.ticks(ofStatus: []) == 0)
     }
 
-    @Test("the average of the last seconds, of the same run alone")
+    @Test("usage is averaged over the last seconds, and resets with a new process")
     func average() {
         let web = InstanceSupervisorTests.web
         let start = InstanceSupervisorTests.begin

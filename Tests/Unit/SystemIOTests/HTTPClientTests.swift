@@ -36,14 +36,14 @@ import Testing
         #expect(call.received == response && call.hasEnded && call.sendFailure == EPIPE)
     }
 
-    @Test("a server reads on at its limit, and not past it", arguments: [4_096, 4_095])
+    @Test("a head exactly at the size limit is read, and a longer one isn't", arguments: [4_096, 4_095])
     func headLimit(limit: Int) throws {
         let pair = try ConnectedPair()
         pair.feed([UInt8](repeating: 65, count: 4_094) + "\r\n\r\nb".utf8)
         #expect(HTTPMessageHead.read(from: pair.near, atMost: limit)?.rest == (limit == 4_096 ? [98] : nil))
     }
 
-    @Test("half a head is none, after the timeout and at the end")
+    @Test("an incomplete head gives no result, both on timeout and at end of stream")
     func halfHead() throws {
         let pair = try ConnectedPair()
         Socket.setReceiveTimeout(milliseconds: 10, on: pair.near)

@@ -3,7 +3,7 @@ import Testing
 
 @Suite("Places where something is mounted")
 struct MountTableTests {
-    @Test("a path is as it is, whatever the kernel writes for its blanks")
+    @Test("octal escapes in mount points are decoded")
     func places() {
         let table = """
             22 1 0:21 / /proc rw,nosuid shared:5 - proc proc rw

@@ -4,7 +4,7 @@ import Testing
 @Suite("Documents")
 struct DocumentTests {
     @Test(
-        "what a newcomer looks for is there",
+        "the README, the licence and the other standard project files exist",
         arguments: [
             "README.md", "LICENSE", "SECURITY.md", "CHANGELOG.md", "Makefile", ".ci/run",
             "docs/internals/architecture.md", "docs/internals/dependencies.md",
@@ -126,7 +126,7 @@ struct DocumentTests {
         }
     }
 
-    @Test("the two commands stand at the top of the README")
+    @Test("make preview and make test are in the first 25 lines of the README")
     func commandsAreFirst() throws {
         let readme = try #require(SourceTree.text(of: "README.md"))
         let top = readme.split(separator: "\n", omittingEmptySubsequences: false).prefix(25)

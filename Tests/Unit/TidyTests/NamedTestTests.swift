@@ -16,7 +16,7 @@ struct NamedTestTests {
     }
 
     @Test(
-        "exist, by file and name",
+        "every test that a document cites exists, by file and title",
         arguments: ["Tests/THREATS.md", "Tests/CLAIMS.md", "docs/internals/nist.md"])
     func exist(path: String) throws {
         let text = try #require(SourceTree.text(of: path))
@@ -34,7 +34,7 @@ struct NamedTestTests {
         }
     }
 
-    @Test("hold every row of the threat model")
+    @Test("every row of the threat model cites a test")
     func threatsAreHeld() throws {
         let text = try #require(SourceTree.text(of: "SECURITY.md"))
         let rows = text.matches(of: /(?m)^\| \*\*([^*]+)\*\*/).map { String($0.output.1) }
@@ -48,7 +48,7 @@ struct NamedTestTests {
         for title in tests.keys { #expect(rows.contains(title), "no row of the threat model: \(title)") }
     }
 
-    @Test("hold each of the seven tenets, which say what isn't covered")
+    @Test("each of the seven NIST tenets cites a test, and says what isn't covered")
     func tenetsAreHeld() throws {
         let text = try #require(SourceTree.text(of: "docs/internals/nist.md"))
         let sections = text.components(separatedBy: "\n## ").dropFirst()

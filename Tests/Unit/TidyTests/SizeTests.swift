@@ -54,7 +54,7 @@ struct SizeTests {
         for (name, paths) in places { #expect(paths.count == 1, "\(name): \(paths)") }
     }
 
-    @Test("every limit is one that the program keeps to")
+    @Test("every constant in Limits is used in the sources")
     func limitsAreKept() throws {
         // Wherever `Limits` is extended, up to the brace that ends it.
         let limits = SourceTree.sources.flatMap {
@@ -92,7 +92,7 @@ struct SizeTests {
         return words
     }
 
-    @Test("no function stands for one that isn't written")
+    @Test("no function is a fatalError stub")
     func noStubs() {
         let stubs = ["fatal" + "Error(\"un", "fatal" + "Error(\"not", "fatal" + "Error(\"TO"]
         for file in SourceTree.swift {

@@ -45,7 +45,7 @@ struct FrozenOrderTests {
         }
     }
 
-    @Test("only the names and shapes that mesh itself writes are generated")
+    @Test("only volumes whose names and layout mesh itself produces count as generated")
     func generated() {
         let directory = "configmap-web" + GeneratedVolume.suffix(of: ["a.conf", "b/c.conf"])
         let own = [
@@ -63,7 +63,8 @@ struct FrozenOrderTests {
     }
 
     @Test(
-        "a disarmed order keeps its secrets and its launch, and is tied to the data only where it runs there")
+        "an order stripped of frozen files keeps its secrets and launch version, and gets a home unless it runs elsewhere"
+    )
     func disarmed() throws {
         let spec = try reader()
         let db = try work("db", ["default/data"], on: "a")

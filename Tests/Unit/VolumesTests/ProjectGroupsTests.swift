@@ -46,7 +46,7 @@ struct ProjectGroupsTests {
         for change in changes { #expect(joined(base + [try spec("x", change)]) == [["db", "web"]]) }
     }
 
-    @Test("a key in the orders for two homes shows an unfinished change of the home")
+    @Test("a group whose orders name two homes counts as an unfinished change of home")
     func changingHome() throws {
         let db = try spec("db") { $0.data.group = "key" }
         let moved = try spec("web") { ($0.home, $0.data.group) = ("b", "key") }

@@ -113,7 +113,8 @@ struct WatchedScanTests {
     }
 
     @Test(
-        "after random changes it has the snapshot that a scan of everything takes", arguments: UInt64(1)...4)
+        "after random changes an incremental scan gives the same snapshot as a full scan",
+        arguments: UInt64(1)...4)
     func randomChanges(seed: UInt64) throws {
         let volume = try WatchedVolume()
         var numbers = SeededNumbers(state: seed)

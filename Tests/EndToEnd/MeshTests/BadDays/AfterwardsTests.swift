@@ -22,7 +22,7 @@ struct AfterwardsTests {
     }
 
     @Test(
-        "a replaced secret leaves all disks and comes back with its version, and a runner's restart resets no age"
+        "a replaced secret is erased from all disks and returns on rollback; a runner restart resets no uptime"
     )
     func secrets() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
@@ -54,7 +54,7 @@ struct AfterwardsTests {
         }
     }
 
-    @Test("after an apply in a new domain, a restore by the printed key lets the backups go on")
+    @Test("in a new domain, a restore with the printed key makes later backups use that key")
     func newKey() async throws {
         try Skip.unlessInstalled("restic")
         try await LocalNetwork.with("a", "new") { hosts in

@@ -11,7 +11,7 @@ import Testing
 @Suite("Real applications", .scheduled(.long, minutes: 30))
 struct ApplicationTests {
     @Test(
-        "every record in the database has its file, and each forecast holds",
+        "after a host's loss or a restore, every database record has its file and the forecast was right",
         arguments: Effort.first(of: RealApplication.allCases))
     func badDays(_ application: RealApplication) async throws {
         try Skip.unlessInstalled("restic")

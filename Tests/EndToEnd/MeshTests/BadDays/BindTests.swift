@@ -21,7 +21,7 @@ struct BindTests {
     private static let read = "echo $(busybox cat /db/rows /app.conf /media/rows)"
 
     @Test(
-        "one line at the top protects all data of a file: it is copied, moves, returns to its path, and outlives its host",
+        "one top-level x-mesh line makes all data of a compose file copied, movable and safe from a host's loss",
         arguments: Effort.cases(Starter.ordinary, long: .root))
     func wholeFile(_ starter: Starter) async throws {
         try await LocalNetwork.with("a", "b", "c", as: starter) { hosts in
@@ -87,7 +87,7 @@ struct BindTests {
     }
 
     @Test(
-        "on one host a bind that has lost its files waits, and one that is reset after mesh rm begins again")
+        "on a single host, a service waits if its bind has lost its files, but starts fresh after mesh rm")
     func oneHost() async throws {
         try await LocalNetwork.with("a") { hosts in
             let a = hosts[0]
@@ -170,7 +170,7 @@ struct BindTests {
         }
     }
 
-    @Test("a bind that is too large, a missing external volume and a renamed one are told")
+    @Test("an oversized bind, a missing external volume and a renamed volume are reported")
     func warnings() async throws {
         try await LocalNetwork.with("a") { hosts in
             let a = hosts[0]

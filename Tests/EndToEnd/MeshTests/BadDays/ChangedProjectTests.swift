@@ -17,7 +17,7 @@ struct ChangedProjectTests {
     private static let web = "web: {\(DataHosts.idle), volumes: ['files:/data']}"
 
     @Test(
-        "the earlier copy is offered if the home is lost before a new volume has one; labels of a lost host add up"
+        "the earlier copy is offered if the home is lost before a new volume is copied; a lost host's labels accumulate"
     )
     func gainedVolume() async throws {
         try await LocalNetwork.with("a", "b") { hosts in

@@ -7,7 +7,7 @@ import Testing
 
 @Suite("Agents with many streams", .scheduled(.medium))
 struct CrowdedAgentTests {
-    @Test("followed logs keep neither a shell nor a copy from a host")
+    @Test("many mesh logs -f streams don't block mesh exec or a volume copy on the same host")
     func followedLogs() async throws {
         let count = Effort.isLong ? 500 : 70
         try await LocalNetwork.with("a", "b") { hosts in

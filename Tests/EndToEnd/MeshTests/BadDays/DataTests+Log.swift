@@ -59,7 +59,7 @@ private struct Bookings {
 
 extension DataTests {
     @Test(
-        "PostgreSQL's copy follows its log past a gap and a full disk, and has each row up to the time that is told"
+        "PostgreSQL's copy follows the log across a gap and a full disk, and has every row up to the reported time"
     )
     func postgresLog() async throws {
         try await LocalNetwork.with("a", "b") { hosts in

@@ -100,7 +100,7 @@ struct DataTests: DataSuite {
         }
     }
 
-    @Test("a full disk leaves the older copy whole, and a home that was cut off keeps its last writes aside")
+    @Test("a full disk leaves the older copy intact, and a partitioned home sets its last writes aside")
     func badDays() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
             let (a, b) = (hosts[0], hosts[1])

@@ -160,7 +160,7 @@ struct DrainTests {
     }
 
     @Test(
-        "a reader that 0.2.0 has left on frozen files never counts as the data, and sees the real volume once that comes to it"
+        "a reader that 0.2.0 left on stale files never counts as the home, and sees the volume once it moves there"
     )
     func frozenReader() async throws {
         try await LocalNetwork.with("a", "b") { hosts in

@@ -124,7 +124,7 @@ struct EditSafetyTests {
         }
     }
 
-    @Test("edits are decided before the first apply on a new host, and after down")
+    @Test("conflicting edits of a bind must be resolved before the first apply on a new host, and after down")
     func withoutService() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
             let (a, site) = (hosts[0], try await DataHosts(hosts))

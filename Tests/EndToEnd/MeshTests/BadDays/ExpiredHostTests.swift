@@ -7,7 +7,7 @@ import Testing
 
 @Suite("A host whose certificate has expired", .scheduled(.long))
 struct ExpiredHostTests {
-    @Test("a new token renews it under its name, and its service goes on with its volume")
+    @Test("a new join token renews an expired host under the same name, and its service keeps its volume")
     func renewed() async throws {
         try Skip.unlessInstalled("faketime")
         try await LocalNetwork.with("a", "b") { hosts in

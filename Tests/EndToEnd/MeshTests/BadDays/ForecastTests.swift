@@ -10,7 +10,7 @@ import Testing
 struct ForecastTests {
     private static let idle = DataHosts.idle
 
-    @Test("each service fares as it was forecast, and mesh check fails until the last one runs")
+    @Test("after a host's loss each service behaves as forecast, and mesh check fails until all run again")
     func loss() async throws {
         try await LocalNetwork.with("a", "b", "c") { hosts in
             let (a, b) = (hosts[0], hosts[1])

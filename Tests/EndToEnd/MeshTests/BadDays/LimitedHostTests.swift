@@ -4,7 +4,7 @@ import Testing
 
 @Suite("Hosts that may not run a service", .scheduled(.long))
 struct LimitedHostTests {
-    @Test("they neither stop it by leaving, nor block a new service")
+    @Test("hosts that may not run a service neither stop it by going down nor block a new service")
     func leaving() async throws {
         try await LocalNetwork.with("s1", "s2", "ci1", "ci2", "ci3") { hosts in
             let (s1, others) = (hosts[0], hosts[2...])

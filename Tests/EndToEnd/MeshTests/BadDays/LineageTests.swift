@@ -15,7 +15,7 @@ struct LineageTests {
     }
 
     @Test(
-        "a home that is set back to an image, or emptied, waits, and both commands on the screen work on another manager"
+        "a service waits if its home's disk is reverted or emptied, and both suggested commands work on another manager"
     )
     func olderDisk() async throws {
         try await LocalNetwork.with("a", "b", "c") { hosts in
@@ -79,7 +79,9 @@ struct LineageTests {
         }
     }
 
-    @Test("with the home and the holder off, the screen names the holder's copy before an empty start")
+    @Test(
+        "with the home and the copy's host both down, the status names that copy before offering an empty start"
+    )
     func silentCopy() async throws {
         try await LocalNetwork.with("a", "b", "c") { hosts in
             let site = try await DataHosts(hosts)

@@ -40,7 +40,8 @@ struct LostHostTests {
         }
     }
 
-    @Test("a host that may not operate the domain begins nothing that it runs, nor anything beside that")
+    @Test(
+        "an apply on a non-operator host is refused entirely if it includes a workload that the domain runs")
     func owned() async throws {
         try await LocalNetwork.with("a", "b", "c") { hosts in
             for host in hosts[1...] { try await join(hosts[0], host) }
@@ -78,7 +79,9 @@ struct LostHostTests {
         }
     }
 
-    @Test("a dead host's data is missed aloud, and goes on older or without only where a person says so")
+    @Test(
+        "a dead host's data is reported missing, and its service starts with older or no data only on request"
+    )
     func data() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
             let a = hosts[0]

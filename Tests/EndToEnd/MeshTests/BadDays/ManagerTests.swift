@@ -80,7 +80,7 @@ struct ManagerTests {
         }
     }
 
-    @Test("a host that was off meets a manager that it has never heard of")
+    @Test("a host that was offline accepts a manager that joined in its absence")
     func gap() async throws {
         try await LocalNetwork.with("a", "b", "c", "d") { hosts in
             let a = hosts[0]
@@ -186,7 +186,7 @@ struct ManagerTests {
         }
     }
 
-    @Test("a manager is removed while it is cut off, and the hosts that stay come to one outcome")
+    @Test("the remaining hosts converge after a manager is removed during a partition")
     func removedWhileCut() async throws {
         try await LocalNetwork.with("a", "b", "c") { hosts in
             let a = hosts[0]

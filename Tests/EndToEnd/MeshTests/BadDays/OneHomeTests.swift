@@ -57,7 +57,9 @@ struct OneHomeTests {
         }
     }
 
-    @Test("a split that 0.3.0 has made keeps running, fails mesh check, and ends without a loss")
+    @Test(
+        "a volume that 0.3.0 gave two homes keeps running, fails mesh check, and is resolved without data loss"
+    )
     func split() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
             let (a, b) = (hosts[0], hosts[1])
@@ -89,7 +91,7 @@ struct OneHomeTests {
         }
     }
 
-    @Test("on another host, mesh exec passes its input, mesh run is never stale, and no link brings a file")
+    @Test("across hosts, mesh exec passes stdin, mesh run uses the current file, and no symlink leaks a file")
     func elsewhere() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
             let (a, site) = (hosts[0], try await DataHosts(hosts))

@@ -7,7 +7,9 @@ import Testing
 
 @Suite("Data in a container's own files", .scheduled(.long))
 struct OwnFilesTests {
-    @Test("it is named, survives a reboot, is set aside by a drain, and goes with mesh down")
+    @Test(
+        "data in a container's own files is reported, survives a reboot, is set aside by a drain, and is removed by down"
+    )
     func lifetime() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
             let (a, b, site) = (hosts[0], hosts[1], try await DataHosts(hosts))

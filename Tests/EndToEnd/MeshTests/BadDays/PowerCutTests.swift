@@ -31,7 +31,8 @@ struct PowerCutTests {
     }
 
     @Test(
-        "a move keeps owners and modes, and a first start its addresses", arguments: ["ext4", "xfs", "btrfs"])
+        "a moved volume's owners and modes, and a first start's addresses, survive a power cut",
+        arguments: ["ext4", "xfs", "btrfs"])
     func acknowledged(type: String) async throws {
         try Skip.unlessInstalled("mkfs." + type)
         try await LocalNetwork.with("a", "b") { hosts in

@@ -42,7 +42,7 @@ struct ProjectFilesTests {
     }
 
     @Test(
-        "the first host burns with the only checkout, and the screen of another leads to pages, data and files",
+        "after losing the host with the only checkout, another host's suggested commands recover pages, data and files",
         arguments: Effort.cases(Starter.ordinary, long: .root))
     func burnt(starter: Starter) async throws {
         try await LocalNetwork.with("a", "b", "c", as: starter) { hosts in

@@ -8,7 +8,7 @@ import Testing
 struct ProtectionTests {
     private static let copied = "x-mesh: {copies: 2}\nvolumes: {data: {}}\nservices:\n  "
 
-    @Test("a version that returns gets the home of its data, by a fallback and by mesh rollback")
+    @Test("an automatic or manual rollback gives the restored version its volume's home again")
     func rollback() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
             let (a, site) = (hosts[0], try await DataHosts(hosts))

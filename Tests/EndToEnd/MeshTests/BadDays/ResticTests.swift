@@ -46,7 +46,7 @@ struct ResticTests {
     }
 
     @Test(
-        "an ordinary user's lone host backs up, tries the backup, tells each failure, and the printed key restores it"
+        "an ordinary user's single host makes and verifies backups, reports failures, and restores with the printed key"
     )
     func restored() async throws {
         try Skip.unlessInstalled("restic")
@@ -145,7 +145,7 @@ struct ResticTests {
     }
 
     @Test(
-        "backups on a host without their key outlast a full disk, a cut and the first host, also in a new domain"
+        "backups on a host without their key survive a full disk, a partition and the first host's loss, also in a new domain"
     )
     func anotherHost() async throws {
         try Skip.unlessInstalled("restic", "tc")

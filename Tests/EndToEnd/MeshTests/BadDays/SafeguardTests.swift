@@ -171,7 +171,7 @@ struct SafeguardTests {
     }
 
     @Test(
-        "an inviting host takes part though the first apply is typed on its guest, and a bundle is written where it says",
+        "the inviting host takes part when the first apply runs on the joined host; mesh bundle writes to the path it prints",
         arguments: Effort.cases(Starter.ordinary, long: .root))
     func firstApplyOnGuest(_ starter: Starter) async throws {
         try await LocalNetwork.with("a", "b", as: starter) { hosts in

@@ -212,7 +212,7 @@ struct SharedPlaceTests {
     }
 
     @Test(
-        "a backup under a master key that has lost is set aside whole, and a damaged file isn't taken for a part of it",
+        "a backup under a superseded master key is set aside whole, and a damaged file isn't mistaken for part of it",
         arguments: ["pw", "another"])
     func foreignBackup(password: String) async throws {
         try await LocalNetwork.with("a") { hosts in

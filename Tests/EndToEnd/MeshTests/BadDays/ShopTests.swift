@@ -8,7 +8,7 @@ import Testing
 @Suite("A shop loses no write", .scheduled(.long, minutes: 20))
 struct ShopTests {
     @Test(
-        "through apply, invite, apply again, restarts, a drain and a reboot of all, and restic reads both backups",
+        "no write is lost through applies, joins, restarts, a drain and a full reboot, and restic reads both backups",
         arguments: Effort.cases(Starter.ordinary, long: .root), Effort.cases(false, long: true))
     func walk(_ starter: Starter, isFromRelease: Bool) async throws {
         try Skip.unlessInstalled("restic", "redis-server", "redis-cli")

@@ -77,7 +77,7 @@ struct SnapshotTests {
     private static let idle = "trap 'exit 0' TERM; busybox sleep infinity & wait"
 
     @Test(
-        "an ordinary user's worker watches many files between two copies, visits the changes alone, and ends with the agent"
+        "an ordinary user's snapshot worker watches many files, visits only changed ones, and exits with the agent"
     )
     func manyFiles() async throws {
         try await LocalNetwork.with("a", "b", as: .ordinary) { hosts in
@@ -182,7 +182,7 @@ struct SnapshotTests {
     }
 
     @Test(
-        "a pause may outlast a second by pause:, while the health check rests, and another snapshot waits"
+        "pause: allows a snapshot pause over a second, during which health checks and other snapshots wait"
     )
     func longPause() async throws {
         try await LocalNetwork.with("a") { hosts in

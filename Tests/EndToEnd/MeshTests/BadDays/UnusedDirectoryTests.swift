@@ -19,7 +19,7 @@ struct UnusedDirectoryTests {
         return outcome.error
     }
 
-    @Test("no new name or role puts a service back on the outdated files")
+    @Test("renaming or remounting a moved bind never puts a service back on the outdated files")
     func stale() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
             let (a, site) = (hosts[0], try await DataHosts(hosts))
@@ -93,7 +93,7 @@ struct UnusedDirectoryTests {
     }
 
     @Test(
-        "a git checkout keeps no service down, and a removed directory is a fresh start although it has a copy"
+        "a git checkout doesn't keep a service down, and a deleted bind directory starts empty despite its copy"
     )
     func replaced() async throws {
         try Skip.unlessInstalled("git")

@@ -12,7 +12,7 @@ import Testing
 
 @testable import Harness
 
-@Suite("Walks over the data of a compose file", .scheduled(.long))
+@Suite("Random operations on a compose file's data", .scheduled(.long))
 struct WalkTests {
     /// The usual walks are short, since each step takes some seconds of both processors.
     private static let steps: Int = ProcessInfo.processInfo.environment["MESH_WALKS"] == nil ? 5 : 12
@@ -26,7 +26,7 @@ struct WalkTests {
     }()
 
     @Test(
-        "no step loses a row that it must keep, and each wait ends by a command on the screen",
+        "no random step loses a row that must survive, and a suggested command ends every wait",
         arguments: seeds)
     func walk(seed: Int) async throws {
         let shapes =

@@ -7,7 +7,7 @@ import Testing
 
 @Suite("A host that boots with a wrong clock", .scheduled(.long))
 struct WrongClockTests {
-    @Test("a manager is back, and gives orders, once it has the right time", arguments: ["-2h", "+60d"])
+    @Test("a manager rejoins and issues orders once its clock is corrected", arguments: ["-2h", "+60d"])
     func corrected(_ offset: String) async throws {
         try Skip.unlessInstalled("faketime")
         try await LocalNetwork.with("a", "b") { hosts in

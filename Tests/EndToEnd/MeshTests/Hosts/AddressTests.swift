@@ -52,7 +52,9 @@ struct AddressTests {
         }
     }
 
-    @Test("the host's settings hold, and the address of its resolver answers", arguments: Datapath.allCases)
+    @Test(
+        "a workload inherits the host's network sysctls, and DNS answers at the host resolver's address",
+        arguments: Datapath.allCases)
     func settings(_ datapath: Datapath) async throws {
         try await LocalNetwork.with("a") { hosts in
             try Skip.unlessInstalled("dig")

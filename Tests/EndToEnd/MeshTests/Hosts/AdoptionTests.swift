@@ -6,7 +6,7 @@ import Testing
 
 @testable import Harness
 
-@Suite("Work of the last release", .scheduled(.long))
+@Suite("Workloads of the previous release", .scheduled(.long))
 struct AdoptionTests {
     private static let archive = FormerRelease.version1.archive
 
@@ -28,7 +28,7 @@ struct AdoptionTests {
     }
 
     @Test(
-        "alone and in a domain, where a host of the release follows the changes of this build",
+        "the previous release's workloads are adopted, on one host and in a domain with a host of that release",
         .needs(.version1),
         arguments: [1, 2])
     func adopts(count: Int) async throws {

@@ -58,7 +58,7 @@ struct AlertTests {
         try JSON(parsing: outcome.output)["history"].list
     }
 
-    @Test("a host alone remembers why a program ended, tells each receiver once, and has the figures")
+    @Test("a single host records why a program ended, alerts each receiver once, and exports metrics")
     func alone() async throws {
         try Skip.unlessInstalled("curl", "python3", "promtool")
         try await Mesh.with(Setting(.veth, .ordinary)) { mesh in
@@ -145,7 +145,7 @@ struct AlertTests {
     }
 
     @Test(
-        "when the host that sends alerts burns another one tells it, and only managers read its last output or the hook"
+        "another host reports the loss of the alerting host, and only managers can read last output or the hook URL"
     )
     func burnt() async throws {
         try await LocalNetwork.with("a", "b", "c") { hosts in

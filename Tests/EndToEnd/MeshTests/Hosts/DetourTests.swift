@@ -72,7 +72,7 @@ struct DetourTests {
     }
 
     @Test(
-        "of four hosts in a row, of which each reaches the next alone, the first calls the third and the last"
+        "in a chain of four hosts that reach only their neighbours, the first calls the third and the fourth"
     )
     func row() async throws {
         try await Row.with("a", "b", "c", "d") { hosts in

@@ -106,7 +106,7 @@ extension GuestTests {
         }
     }
 
-    @Test("a takeover by a host that is no standby ends all tokens, and a new token heals the guest")
+    @Test("a takeover by a non-standby host ends all guest tokens, and a new token restores the guest")
     func takeover() async throws {
         try await LocalNetwork.with("a", "b", "pod") { hosts in
             let (a, b, pod) = (hosts[0], hosts[1], hosts[2])

@@ -33,7 +33,7 @@ struct HostsListTests {
         return try JSON(parsing: answer.output).list
     }
 
-    @Test("hosts that joined by the same one know each other, also once that one has gone")
+    @Test("hosts that joined through the same inviter know each other, even after the inviter is gone")
     func seedless() async throws {
         try await LocalNetwork.with("a", "b", "c") { hosts in
             try await join(hosts)
@@ -101,7 +101,7 @@ struct HostsListTests {
         }
     }
 
-    @Test("the issuer of a host that joined is renewed by the one with the root, without a hand")
+    @Test("the host with the root automatically renews a joined host's issuer certificate")
     func renewed() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
             try await join(hosts, environment: ["MESH_ISSUER_SECONDS": "30"])

@@ -19,7 +19,9 @@ struct HostsTests {
 
     private let curl = ["curl", "-sS", "-m", "15", "http://web.mesh:8080/"]
 
-    @Test("workloads of two hosts find, trust and call each other; an outsider is refused; an end is told")
+    @Test(
+        "workloads on two hosts find, trust and call each other; an outsider is refused; an exit is propagated"
+    )
     func two() async throws {
         try await Row.with("a", "b") { hosts in
             let a = hosts[0]
@@ -100,7 +102,7 @@ struct HostsTests {
         }
     }
 
-    @Test("a host that comes late, and knows only the one between, hears of the others behind it")
+    @Test("a late host that knows only an intermediate host discovers the hosts behind it")
     func late() async throws {
         try await Row.with("a", "b", "c") { hosts in
             let a = hosts[0]
@@ -124,7 +126,7 @@ struct HostsTests {
         }
     }
 
-    @Test("a node takes changed seeds and addresses over while it runs, and keeps its own of a wrong file")
+    @Test("a running node reloads changed seeds and addresses, and keeps its settings if the file is invalid")
     func reload() async throws {
         try await Row.with("a", "b") { hosts in
             let a = hosts[0]

@@ -18,7 +18,7 @@ struct InternetSearchTests {
     }()
 
     @Test(
-        "all have ended, and have other addresses: they meet again, and names answer",
+        "hosts that all restart at new addresses find each other again, and names resolve",
         .enabled(if: hasLibtorrent, "needs python3-libtorrent"))
     func moved() async throws {
         try await Internet.with("b", "c") { internet in

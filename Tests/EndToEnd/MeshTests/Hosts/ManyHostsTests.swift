@@ -7,7 +7,7 @@ import Testing
 
 @Suite("A domain of many hosts", .scheduled(.medium))
 struct ManyHostsTests {
-    @Test("each has a few neighbours, and hears through them of all hosts and of what it calls")
+    @Test("each host has few neighbours, and learns through them of all hosts and of its callees")
     func updates() async throws {
         let names = (0..<23).map { "h\($0)" }
         try await LocalNetwork.with(names) { hosts in
@@ -37,7 +37,7 @@ struct ManyHostsTests {
     }
 
     @Test(
-        "among seven, where four watch each one, all learn of a loss; and an unchanged volume's home writes no record"
+        "all seven hosts learn of a loss that four of them watch for; an unchanged volume's home writes no record"
     )
     func watchers() async throws {
         try await LocalNetwork.with((0..<7).map { "h\($0)" }) { hosts in

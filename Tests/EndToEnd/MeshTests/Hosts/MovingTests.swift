@@ -15,7 +15,7 @@ struct MovingTests {
     }
 
     @Test(
-        "both change their addresses at once, and names answer again",
+        "two hosts that change addresses at the same time reconnect, and names resolve again",
         arguments: [["10.79.0.101/24", "10.79.0.102/24"], ["fd00:79::101/64", "fd00:79::102/64"]])
     func moved(to addresses: [String]) async throws {
         try await LocalNetwork.with("a", "b") { hosts in

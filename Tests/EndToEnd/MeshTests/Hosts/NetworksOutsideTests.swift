@@ -5,7 +5,7 @@ import Testing
 
 @testable import Harness
 
-@Suite("Networks outside", .scheduled(.medium))
+@Suite("Egress to outside networks", .scheduled(.medium))
 struct NetworksOutsideTests {
     /// Answers by TCP and UDP, on port 7000 of each address.
     private static let sendsHello = """
@@ -60,7 +60,7 @@ struct NetworksOutsideTests {
     }
 
     @Test(
-        "each line leads to its own addresses by TCP and UDP, and none to the host itself",
+        "each egress rule allows only its own addresses, by TCP and UDP, and no network rule covers the host itself",
         arguments: Datapath.allCases)
     func reach(_ datapath: Datapath) async throws {
         try await Row.with("a", "b") { hosts in

@@ -115,7 +115,7 @@ struct OneControllerTests {
     }
 
     @Test(
-        "a version that fails goes back by itself, and of two changes during a cut one holds and both are told"
+        "a failing version is rolled back automatically; of two changes in a partition one wins and both are reported"
     )
     func setbacks() async throws {
         try await LocalNetwork.with("a", "b") { hosts in

@@ -117,7 +117,7 @@ struct OperatingTests {
         }
     }
 
-    @Test("two hosts that are cut from each other lock and revoke, and nothing of it is lost or refused")
+    @Test("locks and revocations made on both sides of a partition are all kept after it heals")
     func apart() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
             let a = hosts[0]
@@ -184,7 +184,7 @@ struct OperatingTests {
         }
     }
 
-    @Test("the keys of a host that joined are renewed by the one with the root, without a hand")
+    @Test("the host with the root automatically renews a joined host's placement and policy certificates")
     func renewal() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
             let code = try await hosts[0].mesh(

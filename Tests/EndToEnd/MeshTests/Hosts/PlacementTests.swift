@@ -45,7 +45,7 @@ struct PlacementTests {
     }
 
     @Test(
-        "a page of one file answers on each of three hosts, and again at another one after its host has died")
+        "an applied web server answers on all three hosts, and is rescheduled when its host dies")
     func death() async throws {
         try await LocalNetwork.with("a", "b", "c") { hosts in
             try await join(hosts)
@@ -71,7 +71,9 @@ struct PlacementTests {
         }
     }
 
-    @Test("a host is drained without a gap, takes work again, and reasons are told from any host")
+    @Test(
+        "a drained host hands over its instances and takes work after uncordon; mesh why explains it on another host"
+    )
     func drain() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
             try await join(hosts)
@@ -118,7 +120,7 @@ struct PlacementTests {
         }
     }
 
-    @Test("what no host can have is told with each one's reason")
+    @Test("a workload that fits no host is refused with each host's reason")
     func impossible() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
             try await join(hosts)

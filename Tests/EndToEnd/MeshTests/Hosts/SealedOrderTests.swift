@@ -132,7 +132,7 @@ struct SealedOrderTests {
     }
 
     @Test(
-        "a host of the release that joins later gets work, and a guest that joins after its upgrade gets no secret",
+        "a later host of the earlier release gets work, and a restricted host that joins after its upgrade gets no secret",
         .needs(.version1))
     func released() async throws {
         try await LocalNetwork.with("a", "b", "g", "o") { hosts in

@@ -33,7 +33,9 @@ struct StatefulSetTests {
         """
     }
 
-    @Test("they spread over the hosts, change one at a time, and a bad version reaches only the first")
+    @Test(
+        "StatefulSet members spread over hosts and update one at a time, and a bad version reaches only the first"
+    )
     func change() async throws {
         try await LocalNetwork.with("a", "b", "c") { hosts in
             let site = try await DataHosts(hosts)

@@ -6,7 +6,7 @@ import Testing
 
 @testable import Harness
 
-@Suite("The way in", .scheduled(.busy))
+@Suite("Migration from Docker", .scheduled(.busy))
 struct ArrivalTests {
     private static let sleeper = "image: small, command: [busybox, sleep, \"9999\"], stop_signal: SIGKILL"
 
@@ -29,7 +29,7 @@ struct ArrivalTests {
     }
 
     @Test(
-        "docker's volumes come with their owners, once, and a failure starts docker's project again",
+        "docker's volumes are imported once with their owners, and a failure restarts docker's project",
         arguments: Setting.one)
     func moveIn(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
@@ -147,7 +147,7 @@ struct ArrivalTests {
     }
 
     @Test(
-        "a project that is sent has this side's variables and secrets, and its binds keep their data",
+        "a project sent by MESH_HOST uses the client's variables and secrets, and its binds keep their data",
         arguments: Setting.one)
     func sent(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in

@@ -8,7 +8,7 @@ import Testing
 @Suite("Images that a compose file builds", .scheduled(.medium))
 struct BuildTests {
     @Test(
-        "a service runs what was built, and a change that is built again", arguments: [Setting(.veth, .root)])
+        "a service runs the built image, and a changed build is rebuilt", arguments: [Setting(.veth, .root)])
     func build(_ setting: Setting) async throws {
         try Skip.unlessInstalled("buildah", "busybox", "skopeo", "umoci")
         try await Mesh.with(setting) { mesh in

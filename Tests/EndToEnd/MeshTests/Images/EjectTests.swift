@@ -6,7 +6,7 @@ import Testing
 
 @testable import Harness
 
-@Suite("The way out", .scheduled(.busy))
+@Suite("Migration back to Docker", .scheduled(.busy))
 struct EjectTests {
     private static let bin = DataTests.postgres + "/bin"
 
@@ -69,7 +69,7 @@ struct EjectTests {
     }
 
     @Test(
-        "a database and all files come out whole, twice, and neither side loses anything",
+        "mesh eject exports a database and all files intact, twice, and neither mesh nor docker loses data",
         arguments: Setting.one)
     func whole(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in

@@ -32,7 +32,7 @@ struct HostImagesTests {
     }
 
     @Test(
-        "one that was imported on a host runs on another one, as does the next of its name; no outsider gets it"
+        "an image imported on one host runs on another, as does its next version; no outsider can fetch it"
     )
     func share() async throws {
         try await LocalNetwork.with("a", "b") { hosts in

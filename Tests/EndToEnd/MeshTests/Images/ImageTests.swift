@@ -93,7 +93,7 @@ struct ImageTests {
     }
 
     @Test(
-        "what the config file says of it stands before the image", arguments: Effort.first(of: Setting.pairs))
+        "the config file's settings override the image's", arguments: Effort.first(of: Setting.pairs))
     func configured(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             let maker = ImageMaker(mesh: mesh)
@@ -223,7 +223,9 @@ struct ImageTests {
         }
     }
 
-    @Test("what can't run is said with what to do", arguments: Setting.one)
+    @Test(
+        "an image launch that can't run fails with an exit code and a helpful message", arguments: Setting.one
+    )
     func refusals(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             try await ImageMaker(mesh: mesh).add("small")
@@ -253,7 +255,7 @@ struct ImageTests {
     }
 
     @Test(
-        "variables and a directory are the config file's for a program of the host, too",
+        "the config file's environment and working directory also apply to a program without an image",
         arguments: Setting.one)
     func host(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in

@@ -68,7 +68,7 @@ struct ImageUpdateTests {
         }
     }
 
-    @Test("an image that has taken another one's name and fails gives way to that one, also for a new start")
+    @Test("a failing image imported under the same name is rolled back to the previous image")
     func replaced() async throws {
         try await LocalNetwork.with("a") { hosts in
             let a = hosts[0]

@@ -8,7 +8,7 @@ struct MoveInTests {
         "image: pg, command: [busybox, sleep, '9999'], stop_signal: SIGKILL, network_mode: none"
 
     @Test(
-        "mounts and services that the file lacks, one-off containers, and two images of one name",
+        "--from-docker handles mounts and services missing from the file, one-off containers, and two images of one name",
         arguments: Setting.one)
     func projects(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in

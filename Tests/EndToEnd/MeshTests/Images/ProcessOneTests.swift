@@ -24,7 +24,8 @@ struct ProcessOneTests {
     }
 
     @Test(
-        "the program gets `kill 1`, and ends as it would anywhere else", arguments: Setting.pairs)
+        "a program that is process 1 receives signals sent to pid 1, and exits as it would elsewhere",
+        arguments: Setting.pairs)
     func launches(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             try await addImage(mesh)

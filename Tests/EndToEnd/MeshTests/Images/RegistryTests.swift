@@ -89,7 +89,7 @@ struct RegistryTests {
     }
 
     @Test(
-        "an image for another processor, a silent registry and one that breaks off are told, and nothing half is left",
+        "a wrong-architecture image, an unresponsive registry and a truncated download are reported, and leave no partial image",
         arguments: Setting.one)
     func troubles(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
@@ -151,7 +151,9 @@ struct RegistryTests {
         }
     }
 
-    @Test("what docker, podman and tar write is taken in, also by standard input", arguments: Setting.one)
+    @Test(
+        "docker, podman and plain tar archives are imported, also from standard input", arguments: Setting.one
+    )
     func files(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             let layout = try await ImageMaker(mesh: mesh).make("small", config: ["config.cmd=hostname"])

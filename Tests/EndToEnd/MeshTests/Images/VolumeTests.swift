@@ -112,7 +112,8 @@ struct VolumeTests {
         """
 
     @Test(
-        "what is no backup changes nothing, neither the volume nor a file outside", arguments: Setting.onVeth)
+        "restoring an invalid archive is refused, and changes neither the volume nor a file outside it",
+        arguments: Setting.onVeth)
     func outsiders(_ setting: Setting) async throws {
         try Skip.unlessInstalled("python3")
         try await Mesh.with(setting) { mesh in

@@ -169,7 +169,7 @@ struct SharedSiteTests {
         }
     }
 
-    @Test("a site's guards hold for every way in, and for streams that are open")
+    @Test("a site's access control applies on every route to it, and to open streams")
     func guards() async throws {
         try await network("a", "outside") { hosts in
             let (a, outside) = (hosts[0], hosts[1])

@@ -14,7 +14,7 @@ struct CatalogTests {
     private static let root = "--no-auth-warning --pass secret "
 
     @Test(
-        "they reach every replica, and outlive FLUSHALL, a snapshot and the end of all",
+        "ACL users and functions reach every replica, and survive FLUSHALL, a snapshot and a full restart",
         arguments: [false, true])
     func replicated(isStrong: Bool) async throws {
         try await Mesh.with(Setting(.veth, .ordinary)) { mesh in

@@ -8,7 +8,7 @@ import Testing
 @Suite(.scheduled)
 struct ChannelTests {
     @Test(
-        "what one workload publishes another hears, as far as both name the channel, and until one doesn't",
+        "a message reaches another workload only while both configs name its channel",
         arguments: Setting.pairs)
     func channels(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in

@@ -39,7 +39,7 @@ struct HistoryTests {
         #expect(history.violation == nil)
     }
 
-    @Test("three hosts: links cut one way and both, and every machine stopped and killed in turn")
+    @Test("histories stay linearizable on three hosts under one-way and full partitions, pauses and kills")
     func hosts() async throws {
         try await LocalNetwork.with("a", "b", "c") { hosts in
             try Skip.unlessInstalled("nft")

@@ -52,7 +52,7 @@ struct ReplicaClockTests {
     }
 
     @Test(
-        "one that is set back an hour names whose changes it doesn't follow, and has them once it is right",
+        "a replica whose clock is an hour behind names the peer whose changes it refuses, and catches up once corrected",
         arguments: Effort.first(of: Setting.pairs))
     func behind(_ setting: Setting) async throws {
         try await with(setting) { mesh in
@@ -84,7 +84,7 @@ struct ReplicaClockTests {
 
     /// No more than fifty minutes: at an hour its certificate has ended, see `start`.
     @Test(
-        "one that is ahead is named by the others, keeps its changes, and they come when it is that late",
+        "a replica whose clock is ahead is named by its peers, which accept its changes once their clocks catch up",
         arguments: Effort.first(of: Setting.otherPairs))
     func ahead(_ setting: Setting) async throws {
         try await with(setting) { mesh in
@@ -126,7 +126,7 @@ struct ReplicaClockTests {
     }
 
     @Test(
-        "one that starts an hour ahead says that the clocks differ, and answers nobody",
+        "a replica that starts with its clock an hour ahead fails with a clock error, and serves no request",
         arguments: Setting.one)
     func start(_ setting: Setting) async throws {
         try await with(setting) { mesh in

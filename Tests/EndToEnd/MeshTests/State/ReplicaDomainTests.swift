@@ -11,7 +11,7 @@ struct ReplicaDomainTests {
         (try? String(contentsOfFile: host.mesh.state + "/node.log", encoding: .utf8)) ?? ""
     }
 
-    @Test("a replica of another trust domain reaches ours, is refused by name, and mixes with nobody")
+    @Test("a replica of another trust domain is refused with a log message, and its data is never merged")
     func outsider() async throws {
         try await Row.with("stranger", "one", "two", outsiders: ["stranger"]) { hosts in
             try Skip.unlessInstalled("redis-cli")
@@ -46,7 +46,7 @@ struct ReplicaDomainTests {
     }
 
     @Test(
-        "the state that a workload has left in another trust domain is refused, and stays",
+        "a state directory from another trust domain is refused and left intact",
         arguments: Setting.pairs)
     func directory(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in

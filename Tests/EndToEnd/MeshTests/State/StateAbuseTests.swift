@@ -62,7 +62,7 @@ struct StateAbuseTests {
     }
 
     @Test(
-        "lengths that can't be are refused by name, and take no memory",
+        "invalid RESP lengths get a specific protocol error, and allocate no memory",
         arguments: Effort.first(of: Setting.pairs))
     func lengths(_ setting: Setting) async throws {
         let outcome = try await run(
@@ -137,7 +137,8 @@ struct StateAbuseTests {
         #expect(outcome.line == "done", "\(outcome)")
     }
 
-    @Test("over its memory the state refuses what takes more, and nothing is lost", arguments: Setting.pairs)
+    @Test(
+        "a state over its memory limit refuses writes with OOM, and loses no data", arguments: Setting.pairs)
     func memory(_ setting: Setting) async throws {
         let outcome = try await run(
             setting, configuration: "memory: 4MiB\nfsync: always\n",

@@ -17,7 +17,7 @@ struct StateProcessTests {
     }
 
     @Test(
-        "it has no private key, no right, and no directory but its own",
+        "the state process has no private key and no capability, and sees only its own directory",
         .enabled(if: geteuid() == 0, "reading another process's memory needs root"), arguments: Setting.pairs)
     func confined(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
@@ -54,7 +54,7 @@ struct StateProcessTests {
     }
 
     @Test(
-        "one that is killed comes back with all that it has answered, and its sidecar says so",
+        "a killed state process restarts with all acknowledged writes, and its sidecar reports the restart",
         arguments: zip(Setting.otherPairs, ["strong", "eventual\nfsync: always"]))
     func killed(_ setting: Setting, _ consistency: String) async throws {
         try await Mesh.with(setting) { mesh in
@@ -95,7 +95,9 @@ struct StateProcessTests {
         }
     }
 
-    @Test("a client's cache hears of each key that it has read at a strong state", arguments: Setting.one)
+    @Test(
+        "a strong state sends a caching client an invalidation for each key that it has read",
+        arguments: Setting.one)
     func cachedReads(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             let program = try mesh.python("cache", StateProcessTests.cache)
@@ -159,7 +161,7 @@ struct StateProcessTests {
     }
 
     @Test(
-        "it frees its directory in the middle of a script once sidecar and launcher are gone",
+        "the state process exits in mid-script and frees its directory once its sidecar and launcher are gone",
         arguments: Setting.one)
     func orphan(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
@@ -189,7 +191,8 @@ struct StateProcessTests {
     }
 
     @Test(
-        "one that can't open its files again is named by `mesh status`, until it can", arguments: Setting.one)
+        "mesh status reports a state process that can't reopen its files, until it can",
+        arguments: Setting.one)
     func failing(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             try Skip.unlessInstalled("redis-cli")

@@ -29,7 +29,8 @@ struct StreamWorkerTests {
         """
 
     @Test(
-        "every job is done, though a consumer and a replica are killed with theirs", arguments: [false, true])
+        "every job is completed although a consumer and a replica are killed while holding jobs",
+        arguments: [false, true])
     func killed(isStrong: Bool) async throws {
         try await Mesh.with(Setting(.veth, .ordinary)) { mesh in
             try Skip.unlessInstalled("redis-cli")

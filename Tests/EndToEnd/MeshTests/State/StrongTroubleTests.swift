@@ -3,10 +3,10 @@ import Testing
 
 @testable import Harness
 
-@Suite("What a strong state bears, and what is said where it can't answer", .scheduled)
+@Suite("A strong state under heavy requests and faults", .scheduled)
 struct StrongTroubleTests {
     @Test(
-        "large values are answered at each replica, and so is what stands behind them",
+        "each replica handles large values and the requests that follow them",
         arguments: Setting.one)
     func largeAndLong(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
@@ -67,7 +67,7 @@ struct StrongTroubleTests {
     }
 
     @Test(
-        "a replica with a copied directory says in each place which command mends it, and that one does",
+        "for a copied replica directory, errors, status, check and why all name the recovery command, which works",
         arguments: Setting.one)
     func copiedDirectory(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in

@@ -34,7 +34,7 @@ struct MixedReplicaTests {
     }
 
     @Test(
-        "they converge by state transfer and by deltas, and after each has stopped and returned",
+        "replicas of two releases converge by state transfer and by deltas, also after each restarts",
         .needs(.previous), arguments: [true, false])
     func converge(isReleaseFirst: Bool) async throws {
         try await Mesh.with(Setting(.veth, .ordinary)) { mesh in

@@ -132,7 +132,7 @@ struct ReleasedTests {
     }
 
     @Test(
-        "a host of the release doesn't say what it listens to, and hears and passes on all the same",
+        "a host of the first build announces no subscriptions, but still receives and forwards updates",
         .needs(.firstBuild),
         arguments: ["b", "c"])
     func row(older: String) async throws {

@@ -23,7 +23,7 @@ struct SavedStateTests {
         try String(contentsOfFile: "\(release.directory)/\(name)", encoding: .utf8)
     }
 
-    @Test("the first build's opens whole: data, policy, trust and records")
+    @Test("the first build's state directory opens with its data, policy, trust and records")
     func firstBuild() async throws {
         try await Mesh.with(Setting(.veth, .ordinary)) { mesh in
             let saved = try await unpack(.firstBuild, in: mesh)
@@ -40,7 +40,7 @@ struct SavedStateTests {
     }
 
     @Test(
-        "a later release's opens whole: both kinds of state, the policy, the records and the applied workloads",
+        "a later release's state directory opens with both kinds of state, the policy, records and applied workloads",
         arguments: FormerRelease.allCases.filter { $0 != .firstBuild })
     func later(_ release: FormerRelease) async throws {
         try await LocalNetwork.with("a") { hosts in

@@ -78,7 +78,7 @@ struct UpgradeTests {
     }
 
     @Test(
-        "a release that starts nothing changes nothing, and a sidecar that hangs leads back",
+        "an upgrade that can't start a workload changes nothing, and one whose sidecar hangs is rolled back",
         arguments: Setting.one)
     func back(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in

@@ -25,7 +25,7 @@ struct ConfigurationOverridesTests {
         return try LaunchArguments(parsing: flags.compactMap { $0 }).overrides
     }
 
-    @Test("without flags the file holds")
+    @Test("without flags the config file is used unchanged")
     func fileAlone() throws {
         let file = try file { $0.serves = [ServicePort(80, .tcp)] }
         #expect(try overrides().configuration(over: file, command: [], suffix: "abc123") == file)
@@ -52,7 +52,7 @@ struct ConfigurationOverridesTests {
         #expect(merged.calls.map(\.port) == [nil, 5432])
     }
 
-    @Test("an accept for a caller that the file names stands in its place")
+    @Test("--accept replaces the file's entry for the same caller")
     func acceptReplaces() throws {
         let from = IdentityPattern(namespace: .exactly("shop"), name: .exactly("client"))
         let file = try file {

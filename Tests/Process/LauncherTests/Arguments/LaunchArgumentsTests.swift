@@ -58,7 +58,7 @@ struct LaunchArgumentsTests {
     }
 
     @Test(
-        "the other actions",
+        "--help, --version, --dry-run and --print-config select their actions",
         arguments: [
             ("--help", LaunchArguments.Action.help), ("-h", .help), ("--version", .version),
             ("--dry-run", .dryRun), ("--print-config", .printConfiguration),

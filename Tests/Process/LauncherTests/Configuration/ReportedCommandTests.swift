@@ -3,9 +3,9 @@ import Testing
 
 @testable import Launcher
 
-@Suite("The command as others are told of it")
+@Suite("The reported form of a command")
 struct ReportedCommandTests {
-    @Test("at the limit it is told as it is, and one byte longer by its beginning and hash")
+    @Test("a command is reported in full up to the limit, and as a prefix and hash beyond it")
     func limit() {
         let longest = String(repeating: "a", count: Limits.toldCommandBytesMaximum - 3)
         #expect(ReportedCommand.of([SystemText("x"), SystemText(longest)]) == ["x", longest])

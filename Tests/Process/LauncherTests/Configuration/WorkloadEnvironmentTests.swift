@@ -10,7 +10,7 @@ struct WorkloadEnvironmentTests {
         return environment.variables.map(\.description)
     }
 
-    @Test("bytes, order, repetitions and what has no equals sign stay")
+    @Test("the environment keeps its raw bytes, order, duplicates and entries without an equals sign")
     func bytes() {
         let variables = [
             SystemText(Array("A=caf".utf8) + [0xE9]), SystemText("B"), SystemText("A=2"), SystemText("=C"),
@@ -20,7 +20,7 @@ struct WorkloadEnvironmentTests {
         #expect(environment.variables == variables)
     }
 
-    @Test("what is the workload's own replaces the caller's, and the journal's variable is gone")
+    @Test("the workload's own variables replace the caller's, and JOURNAL_STREAM is removed")
     func own() {
         #expect(
             prepared(["NOTIFY_SOCKET=/run/a", "JOURNAL_STREAM=8:1", "X=1"], hasState: true, notify: "/b")

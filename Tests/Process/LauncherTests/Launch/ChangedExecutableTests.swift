@@ -28,20 +28,23 @@ extension LaunchTests {
             return running.finish()
         }
 
-        @Test("runs if only its links or its mode have changed", arguments: ["shell", "link", "script"])
+        @Test(
+            "an executable runs if only its links or its mode changed after hashing",
+            arguments: ["shell", "link", "script"])
         func linked(name: String) throws {
             let finished = try launch(name, during: "ln shell second; chmod 555 script")
             #expect(finished.end == .exited(7), "\(finished.errors)")
         }
 
-        @Test("runs as it was hashed if another program takes its name", arguments: ["shell", "link"])
+        @Test(
+            "the hashed executable runs even if another program takes its name", arguments: ["shell", "link"])
         func replaced(name: String) throws {
             let finished = try launch(name, during: "cp /bin/true new; mv new shell")
             #expect(finished.end == .exited(7), "\(finished.errors)")
         }
 
         @Test(
-            "is refused if it was written, also with its former size and mtime",
+            "an executable that is modified after hashing is refused, even with its former size and mtime",
             arguments: [("shell", "shell"), ("link", "shell"), ("script", "script"), ("script", "shell")])
         func written(name: String, file: String) throws {
             let change = """

@@ -3,14 +3,16 @@ import Testing
 
 extension LaunchTests {
     /// A program inherits the same things as without mesh.
-    @Suite("What is given")
+    @Suite("What a program inherits from its caller")
     struct GivenTests {
         /// Launches from a shell, which can pass bytes and descriptors that a test can't.
         private func shell(_ bench: Bench, _ script: String) throws -> Finished {
             try bench.start(["--"], wrapper: ["/bin/bash", "-c", script, "bash"]).finish()
         }
 
-        @Test("arguments, variables, directories and programs of any bytes", arguments: Caller.possible)
+        @Test(
+            "arguments, variables, directories and program names may contain bytes that aren't UTF-8",
+            arguments: Caller.possible)
         func bytes(caller: Caller) throws {
             let bench = try Bench(caller)
             let script = """
@@ -53,7 +55,7 @@ extension LaunchTests {
         }
 
         @Test(
-            "a socket that the program expects is named; another is closed in silence",
+            "closing an inherited socket causes a warning only if a variable shows that the program expects it",
             arguments: Caller.possible)
         func socket(caller: Caller) throws {
             let bench = try Bench(caller)
@@ -75,7 +77,9 @@ extension LaunchTests {
             #expect(other.errors.isEmpty, "\(other.errors)")
         }
 
-        @Test("who waits for the end of a pipe waits for the program alone", arguments: Caller.possible)
+        @Test(
+            "a pipe's reader sees end-of-file as soon as the program closes its end",
+            arguments: Caller.possible)
         func pipeEnd(caller: Caller) throws {
             let bench = try Bench(caller)
             let script = """
@@ -94,7 +98,9 @@ extension LaunchTests {
             #expect(running.pid < 300 || finished.output == "\(running.pid)\n")
         }
 
-        @Test("a program that goes into the background is told of, others aren't", arguments: Caller.possible)
+        @Test(
+            "a program that daemonizes gets a warning; short-lived children and failed programs get none",
+            arguments: Caller.possible)
         func background(caller: Caller) throws {
             let bench = try Bench(caller)
             let daemon = try bench.script("sleep 100 &")

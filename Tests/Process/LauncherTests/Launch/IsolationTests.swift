@@ -14,7 +14,7 @@ extension LaunchTests {
         }
 
         @Test(
-            "it can't read, trace, signal or enter its init, nor the network's owner",
+            "the workload can't read, trace, signal or enter its init or the namespace that owns its network",
             arguments: Caller.possible)
         func initIsOutOfReach(caller: Caller) throws {
             let bench = try Bench(caller)
@@ -127,7 +127,9 @@ extension LaunchTests {
             #expect(stateful.output == "redis://state.mesh:6379\n")
         }
 
-        @Test("with its caller's ids it has no capability and gains none", arguments: Caller.possible)
+        @Test(
+            "with --user keep the workload has no capabilities and can't gain any", arguments: Caller.possible
+        )
         func capabilities(caller: Caller) throws {
             let bench = try Bench(caller)
             let finished = try bench.script(
@@ -176,7 +178,9 @@ extension LaunchTests {
             bench.expectNoLeftovers()
         }
 
-        @Test("started by root for a Unix user, it is that user's, with directories of its own")
+        @Test(
+            "a workload that root starts with --user runs as that user, with separate runtime and state directories"
+        )
         func namedUser() throws {
             guard Caller.root.isPossible, let entry = getpwnam("nobody") else { return }
             let bench = try Bench(.root)

@@ -9,7 +9,9 @@ extension LaunchTests {
             case interrupt, stop, shell, suspend, continued, ended, ignored, asked, resized, hangup
         }
 
-        @Test("a launch behaves as the program itself would", arguments: Scenario.allCases, Caller.possible)
+        @Test(
+            "under terminal job control a launch behaves like the program itself",
+            arguments: Scenario.allCases, Caller.possible)
         func scenario(scenario: Scenario, caller: Caller) throws {
             let bench = try Bench(caller)
             let finished = try bench.atTerminal(scenario.rawValue).finish()

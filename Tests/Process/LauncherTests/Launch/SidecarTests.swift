@@ -66,7 +66,7 @@ extension LaunchTests {
         }
 
         @Test(
-            "it has the host's network, a user namespace of its own, its own group and four descriptors",
+            "the sidecar has the host's network, its own user namespace and process group, and four descriptors",
             arguments: Caller.possible)
         func surroundings(caller: Caller) throws {
             let bench = try Bench(caller)
@@ -84,7 +84,9 @@ extension LaunchTests {
             #expect((begin["environment"] as? [String: String])?["NOTIFY_SOCKET"] == nil)
         }
 
-        @Test("it gets what it needs to begin", arguments: Caller.possible)
+        @Test(
+            "the sidecar's start message has the configuration, directories and the program's digest",
+            arguments: Caller.possible)
         func startMessage(caller: Caller) throws {
             let bench = try Bench(caller)
             _ = try bench.run(["--name", "shop/web", "--serve", "8080", "--join", "--", "true"])
@@ -104,7 +106,7 @@ extension LaunchTests {
             #expect(start[11] as? String == bench.path("bin/mesh-sidecar"))
         }
 
-        @Test("it writes to the instance's log, or to standard error where that is asked for")
+        @Test("the sidecar's log reaches standard error only with --log-stderr")
         func log() throws {
             let bench = try Bench(Caller.possible[0])
             let quiet = try bench.script("true")
@@ -122,7 +124,7 @@ extension LaunchTests {
                 Deadline.poll { (try? String(contentsOf: log, encoding: .utf8))?.hasSuffix(" /\n") == true })
         }
 
-        @Test("it finds the instance's directory with the configuration, for as long as the launch lasts")
+        @Test("the instance directory holds the configuration, and exists only while the launch runs")
         func instanceDirectory() throws {
             let bench = try Bench(Caller.possible[0])
             let running = try bench.start(["--name", "web", "--", "/bin/sh", "-c", "echo up; sleep 100"])

@@ -3,8 +3,8 @@ import Testing
 
 @testable import Launcher
 
-@Suite("Where control groups are") struct ControlGroupLayoutTests {
-    @Test("Debian 12: one tree for all")
+@Suite("Control group layouts") struct ControlGroupLayoutTests {
+    @Test("a unified cgroup v2 hierarchy is parsed, as on Debian 12")
     func unified() {
         let layout = ControlGroupLayout(
             groups: "0::/user.slice/user-1000.slice/session-3.scope\n",
@@ -18,7 +18,7 @@ import Testing
         #expect(layout.older.isEmpty)
     }
 
-    @Test("older systems: a tree for each controller, and one without any")
+    @Test("a hybrid layout with a cgroup v1 hierarchy per controller is parsed")
     func older() {
         let layout = ControlGroupLayout(
             groups: "9:name=systemd:/a\n4:memory:/\n3:cpu,cpuacct:/some where\n0::/a\n",
@@ -35,7 +35,7 @@ import Testing
         #expect(layout.older["pids"] == nil)
     }
 
-    @Test("a container sees its own part")
+    @Test("a container's cgroup path is resolved relative to its mounted subtree")
     func container() {
         let mounts = "41 30 0:31 /docker/7 /sys/fs/cgroup/memory ro - cgroup cgroup rw,memory\n"
         func own(_ group: String) -> String? {

@@ -69,7 +69,7 @@ struct MaskPlanTests {
         #expect(failure?.description.contains("/run/absent does not exist") == true)
     }
 
-    @Test("the candidates are the design's list")
+    @Test("the mask candidates include mesh's own directories and the host's session and daemon sockets")
     func candidates() {
         let user = MaskPlan.candidates(
             own: ["/a", "/b"], sessionDirectory: "/run/session", multiplexers: ["/tmp/tmux-0"])

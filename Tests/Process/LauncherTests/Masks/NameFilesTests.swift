@@ -50,7 +50,7 @@ struct NameFilesTests {
                 ])
     }
 
-    @Test("a workload with state knows where it is without a question")
+    @Test("a workload with state has state.mesh in its hosts file")
     func state() throws {
         #expect(try hosts("", host: "", hasState: true) == start + ["198.18.0.63 state.mesh"])
     }

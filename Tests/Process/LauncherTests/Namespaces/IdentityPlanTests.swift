@@ -6,7 +6,7 @@ import Testing
 struct IdentityPlanTests {
     typealias Extent = IdentityPlan.Extent
 
-    @Test("keep maps the caller to root outside, and back inside")
+    @Test("--user keep maps the caller to root in the outer namespace, and back to itself in the inner one")
     func keep() {
         let plan = IdentityPlan.keep(user: 1000, group: 100)
         #expect(IdentityPlan.text(plan.users) == "0 1000 1\n")
@@ -28,7 +28,7 @@ struct IdentityPlanTests {
         #expect(plan.pingGroups == 0...2_147_483_647)
     }
 
-    @Test("an ordinary user's root is itself, then its ranges")
+    @Test("an ordinary user maps to root, and its subordinate ranges to the following ids")
     func subordinate() {
         let plan = IdentityPlan.subordinate(
             user: 1000, group: 1000,

@@ -37,7 +37,7 @@ struct NetworkPlanTests {
             ])
     }
 
-    @Test("M's range is a local route of table main, W's local half one of table local")
+    @Test("the mesh range is a local route in table main, and the workload's local range is in table local")
     func tables() {
         let plan = NetworkPlan(datapath: .veth, own: NetworkPlanTests.own, hasTAP: true)
         let routes = plan.steps.compactMap { if case .route(let route) = $0.step { route } else { nil } }

@@ -111,7 +111,7 @@ struct NetworkSetupTests {
         #expect(!maker.calls.contains("IPv6"))
     }
 
-    @Test("a kernel that forbids IPv6 is left in peace after its first refusal")
+    @Test("IPv6 setup isn't tried again after the kernel first refuses it")
     func forbiddenIPv6() throws {
         var maker = ScriptedMaker(forbidsIPv6: true)
         let network = try make(.auto, &maker)

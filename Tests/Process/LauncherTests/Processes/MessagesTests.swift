@@ -32,7 +32,7 @@ struct MessagesTests {
     }
 
     @Test(
-        "anything else is nothing",
+        "malformed bytes don't decode as a report or an order",
         arguments: [[], [0xFF], [0x80], [0x81, 0x18], [0x82, 0x02, 0x60], [0x81, 0x09]])
     func garbage(bytes: [UInt8]) {
         #expect(BuilderReport(bytes) == nil)

@@ -9,7 +9,7 @@ struct OrphanedProcessesTests {
         return left.text(left.missed(of: names.map { .init(name: $0, isDetached: isDetached) })) ?? ""
     }
 
-    @Test("a known server comes with what keeps it in the foreground")
+    @Test("the warning for a known daemon names the option that keeps it in the foreground")
     func advice() {
         #expect(
             text("/usr/sbin/nginx", "nginx", "nginx", "nginx")
@@ -19,7 +19,7 @@ struct OrphanedProcessesTests {
         #expect(text("ssh-agent", "ssh-agent").hasSuffix("ssh-agent -D"))
     }
 
-    @Test("a shell's job is to be waited for, and an agent isn't missed")
+    @Test("the warning tells a shell to wait for its job, and a leftover gpg-agent causes none")
     func others() {
         #expect(text("sh", "redis-server", isDetached: false).hasSuffix("make sh wait for it"))
         #expect(text("gpg", "gpg-agent").isEmpty && text("sh").isEmpty)

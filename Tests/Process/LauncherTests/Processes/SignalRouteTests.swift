@@ -10,7 +10,7 @@ struct SignalRouteTests {
     static let queue: Int32 = -1
 
     @Test(
-        "what the terminal sends is ignored, since the whole group has it",
+        "terminal-generated signals aren't forwarded, since the whole process group gets them",
         arguments: [SIGINT, SIGQUIT, SIGTSTP, SIGTTIN, SIGTTOU, SIGCONT, SIGWINCH])
     func terminal(signal: Int32) {
         #expect(SignalRoute(signal: signal, code: SignalRouteTests.kernel) == .ignore)
@@ -25,7 +25,7 @@ struct SignalRouteTests {
         #expect(SignalRoute(signal: signal, code: SignalRouteTests.queue) == .forward)
     }
 
-    @Test("a child's change is the launcher's own business, a hang-up goes to who left the group")
+    @Test("SIGCHLD triggers reaping, and a kernel SIGHUP is forwarded only to a workload outside the group")
     func special() {
         #expect(SignalRoute(signal: SIGCHLD, code: 1) == .reap)
         #expect(SignalRoute(signal: SIGHUP, code: SignalRouteTests.kernel) == .forwardToOutsider)
@@ -46,7 +46,7 @@ struct SignalRouteTests {
         #expect(!consume(SIGTERM, at: 5001 + DirectSignals.window), "too late")
     }
 
-    @Test("default actions")
+    @Test("signals are classified by whether they terminate or stop a process by default")
     func defaults() {
         #expect(SignalRoute.endsByDefault(SIGTERM) && SignalRoute.endsByDefault(40))
         #expect(!SignalRoute.endsByDefault(SIGWINCH) && !SignalRoute.endsByDefault(SIGTSTP))

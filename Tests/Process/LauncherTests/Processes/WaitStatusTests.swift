@@ -5,7 +5,7 @@ import Testing
 
 @Suite("Wait statuses")
 struct WaitStatusTests {
-    @Test("the four forms")
+    @Test("a wait status decodes as exited, killed, stopped or continued")
     func forms() {
         #expect(WaitStatus(raw: 0) == .exited(code: 0))
         #expect(WaitStatus(raw: 0xFF00) == .exited(code: 255))

@@ -8,7 +8,7 @@ import Transport
 
 @Suite struct PolicyMetricsTests {
     @Test(
-        "cuts are counted by reason under each bound that they keep to, and only those for want of permission"
+        "the cut latency histogram has buckets per reason, and ignores flows that finished normally"
     )
     func histogram() {
         var latencies = CutLatencies()
@@ -29,7 +29,7 @@ import Transport
         #expect(!text.text.contains("finished"))
     }
 
-    @Test("a change counts every flow it cut, and names so many of them")
+    @Test("a policy change counts every flow that it cut, and lists them up to a limit")
     func change() throws {
         let head = try #require(PolicyHead(epoch: 1, hash: [UInt8](repeating: 1, count: 32)))
         var change = PolicyChange(head: head, at: MonotonicTime(nanoseconds: 5_000_000_000))

@@ -16,7 +16,7 @@ struct PeerListenerTests {
     }
 
     @Test(
-        "anything else is refused with its key and text",
+        "an invalid endpoint is refused with its config key and text",
         arguments: ["", "80", "127.0.0.1", "127.0.0.1:", "127.0.0.1:70000", "host:80", ":80"])
     func refusal(_ text: String) {
         let failure = #expect(throws: SystemError.self) { try PeerListener.parse(text, of: "listen") }

@@ -26,7 +26,7 @@ struct HTTPMessageTests {
         .synced(backlog: .max),
     ]
 
-    @Test("every message arrives as it was sent, and no rules differ from any request")
+    @Test("every message round-trips, and absent request rules stay distinct from an empty list")
     func roundTrips() throws {
         let rule = try RequestRestriction.Rule(name: "p", requests: RequestRule.list(["* /a"]))
         let grants = [nil, [], try RequestRule.list(["GET /*"])].map {

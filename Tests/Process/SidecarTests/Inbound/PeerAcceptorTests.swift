@@ -71,7 +71,7 @@ struct PeerAcceptorTests {
         return admitted.count == count
     }
 
-    @Test("a right first flight is handed over with its bytes, one that comes byte by byte too")
+    @Test("a valid first flight is handed over with its bytes, even if it arrives byte by byte")
     func admits() async throws {
         defer { acceptor.close() }
         let flight = flight()
@@ -106,7 +106,7 @@ struct PeerAcceptorTests {
         close(first)
     }
 
-    @Test("of more silent connections than there are slots the oldest is closed, and who speaks is served")
+    @Test("when silent connections exceed the slots the oldest is closed, and a peer that speaks is admitted")
     func silent() async throws {
         defer { acceptor.close() }
         try acceptor.use(keys)
@@ -119,7 +119,7 @@ struct PeerAcceptorTests {
         for connection in outsiders + [honest] { close(connection) }
     }
 
-    @Test("what is refused for want of room at the event loop is admitted once that has taken some")
+    @Test("connections are refused while the event loop's queue is full, and admitted again once it has room")
     func full() async throws {
         defer { acceptor.close() }
         try acceptor.use(keys)

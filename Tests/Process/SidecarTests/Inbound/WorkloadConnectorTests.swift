@@ -40,7 +40,7 @@ struct WorkloadConnectorTests {
         #expect(refused.failure == .workloadRefused)
     }
 
-    @Test("the rest are tried where all the first are refused, and not before")
+    @Test("fallback routes are tried only after all primary routes are refused")
     func rest() async throws {
         let server = try LoopbackServer()
         let refusing = try LoopbackServer(isOpen: false)

@@ -21,7 +21,9 @@ struct WorkloadRoutesTests {
         IPAddress([0xFD] + [UInt8](repeating: 0, count: 11) + address.bytes)
     }
 
-    @Test("veth: the own address from the caller's, 127.0.0.1 from its local half, then IPv6 alike")
+    @Test(
+        "on veth the routes go to the workload's own address, then to 127.0.0.1, then to their IPv6 equivalents"
+    )
     func veth() throws {
         let routes = routes(isVeth: true, hasIPv6: true)
         let first = routes.first

@@ -45,7 +45,7 @@ struct NameServiceTests {
         #expect(fixture.asked.count == 2)
     }
 
-    @Test("a crowd that waits for one silent name loses its oldest askers, and keeps nobody else waiting")
+    @Test("a flood of queries for one unanswered name drops its oldest askers, and delays no other name")
     func crowd() {
         let fixture = NameFixture()
         fixture.ask("early", fromPort: 1)
@@ -72,7 +72,7 @@ struct NameServiceTests {
         #expect(waiting.take(QueryID(number: 1)).map(\.reply) == [2])
     }
 
-    @Test("what can't be read is answered as malformed, or dropped where there is no header")
+    @Test("a malformed query gets FORMERR, or is dropped if it has no header")
     func malformed() throws {
         let fixture = NameFixture()
         fixture.service.received([1, 2, 3], .stream(fixture.channel))

@@ -70,7 +70,7 @@ final class EventLog: @unchecked Sendable {
 @Suite("The thread that enters namespaces")
 struct NamespaceThreadTests {
     @Test(
-        "sockets of every kind can be had, many times the stock",
+        "the thread supplies sockets of every kind, far more than it keeps in stock",
         .enabled(if: NamespaceFixture.isPermitted, "entering a network namespace needs root"))
     func stock() throws {
         let fixture = try NamespaceFixture()

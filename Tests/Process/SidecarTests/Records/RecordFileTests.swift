@@ -95,7 +95,7 @@ struct RecordFileTests {
         }
     }
 
-    @Test("when the oldest file goes, a line says which hash it ended in; removals stand there, too")
+    @Test("deleting the oldest record file logs its final hash, and removals of records are logged too")
     func cut() throws {
         try withDirectory { directory in
             let path = directory + "/r.jsonl"

@@ -45,7 +45,9 @@ struct RecordSweeperTests {
         }
     }
 
-    @Test("old files of ended instances go, whoever left them; those of what runs stay")
+    @Test(
+        "old record files of ended instances of any workload are deleted, and those of running instances stay"
+    )
     func ended() throws {
         let place = Place()
         let old = 91 * 86_400
@@ -75,7 +77,7 @@ struct RecordSweeperTests {
         #expect(sweeper.sweep(isUrgent: true, at: Now.current()).count == 1)
     }
 
-    @Test("what a workload's config says holds for it, also when others look")
+    @Test("a workload's record size limit applies even when another workload's sidecar sweeps")
     func bounds() throws {
         let place = Place()
         for number in 0..<4 { try place.write("a/web/\(number).jsonl", kibibytes: 400, age: number) }

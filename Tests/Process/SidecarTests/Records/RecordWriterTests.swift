@@ -100,7 +100,7 @@ struct RecordWriterTests {
         }
     }
 
-    @Test("a disk that refuses presses at once, keeps what waits, and writes it all once it can")
+    @Test("a failing disk signals pressure at once, and the queued records are written when it recovers")
     func diskFull() async throws {
         try await Bench.withAsync { bench in
             let told = Mutex<[Bool]>([])
@@ -124,7 +124,7 @@ struct RecordWriterTests {
         }
     }
 
-    @Test("what finds no room is lost, counted, and stands in the file as a gap")
+    @Test("records that overflow the queue are dropped, counted, and marked as a gap in the file")
     func overflow() async throws {
         try await Bench.withAsync { bench in
             try #require(mkdir(bench.path, 0o700) == 0)

@@ -107,7 +107,7 @@ struct ScriptClientTests {
     }
 
     @Test(
-        "what isn't a message ends the process",
+        "a malformed message ends the script process, and aborts the script",
         arguments: [
             [0, 0, 0, 0, 0], [255, 255, 255, 255, 68], [1, 0, 0, 4, 68], [1, 0, 0, 0, 90], [1, 0, 0, 0, 255],
             [1, 0, 0, 0, 81], [5, 0, 0, 0, 81, 0, 42, 57, 57], [1, 0],

@@ -73,7 +73,7 @@ struct ScriptProcessTests {
     }
 
     @Test(
-        "values of Lua become those of the client",
+        "Lua return values are converted to RESP replies",
         arguments: [
             ("return 3.99", ":3\r\n"), ("return true", ":1\r\n"), ("return false", "$-1\r\n"),
             ("return {1,'b',nil,4}", "*2\r\n:1\r\n$1\r\nb\r\n"),
@@ -152,7 +152,7 @@ struct ScriptProcessTests {
         #expect(run(script, reply: ":7999\r\n") == ":7999\r\n")
     }
 
-    @Test("chance goes on from one script to the next")
+    @Test("math.random doesn't restart its sequence for each script")
     func chance() {
         let script = "return tostring(math.random())"
         #expect(run(script) != run(script))
@@ -175,7 +175,7 @@ struct ScriptProcessTests {
         #expect(run("return 1") == ":1\r\n")
     }
 
-    @Test("one that asks for more memory than there may be gets an error, and the next one runs")
+    @Test("a script that exceeds the memory limit gets an error, and the next script runs")
     func memory() {
         #expect(run("local s = string.rep('x', 2^28) return #(s .. s .. s .. s .. s)").hasPrefix("-ERR "))
         #expect(run("return 1") == ":1\r\n")
@@ -197,7 +197,7 @@ struct ScriptProcessTests {
         #expect(run(script).hasPrefix("-ERR "), "\(run(script))")
     }
 
-    @Test("a script may log so many lines, and no more", arguments: [0, 1])
+    @Test("a script's log lines are capped at the limit", arguments: [0, 1])
     func logging(more: Int) {
         var lines: [String] = []
         let client = ScriptClient(starter: spawner, timeout: .seconds(60)) { lines.append("\($0) \($1)") }

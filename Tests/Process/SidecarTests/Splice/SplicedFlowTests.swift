@@ -53,7 +53,7 @@ struct SplicedFlowTests {
         }
     }
 
-    @Test("a program that speaks first is heard once the connection has come")
+    @Test("a callee's early bytes are delivered once the caller's socket has been lent")
     func calleeFirst() async throws {
         try await withPair(isJoined: false) { pair in
             pair.callee.send("220 ready")
@@ -80,7 +80,7 @@ struct SplicedFlowTests {
     }
 
     @Test(
-        "a reset by either program reaches the other, and both sidecars know it for one",
+        "a reset by either program reaches the other, and both sidecars record a workload reset",
         arguments: [true, false])
     func resetByProgram(isCaller: Bool) async throws {
         try await withPair { pair in
@@ -94,7 +94,7 @@ struct SplicedFlowTests {
         }
     }
 
-    @Test("the caller's sidecar ends it alone, and the callee's waits for the reason")
+    @Test("a cut by the caller's sidecar resets both programs, and the callee's sidecar waits for the reason")
     func cutByCaller() async throws {
         try await withPair { pair in
             await pair.run { $0.lent.cut(.policy) }
@@ -117,7 +117,7 @@ struct SplicedFlowTests {
         }
     }
 
-    @Test("a caller is reset whose sidecar has died")
+    @Test("both programs are reset when the caller's sidecar dies")
     func callerDied() async throws {
         try await withPair { pair in
             await pair.run {

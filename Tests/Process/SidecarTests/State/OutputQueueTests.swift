@@ -5,7 +5,8 @@ import Testing
 
 @Suite("Replies on their way to a client")
 struct OutputQueueTests {
-    @Test("what goes in comes out in order, whatever the pieces", arguments: [1, 1000, 700_000, 3_000_000])
+    @Test(
+        "queued bytes come out in order, whatever the chunk size", arguments: [1, 1000, 700_000, 3_000_000])
     func order(piece: Int) {
         var queue = OutputQueue()
         var written = 0
@@ -36,7 +37,7 @@ struct OutputQueueTests {
         #expect(queue.isEmpty && read == written)
     }
 
-    @Test("one who takes nothing loses nothing, across many pieces")
+    @Test("the queue loses no bytes while its client doesn't read")
     func pieces() {
         var queue = OutputQueue()
         let reply = [UInt8](repeating: 7, count: Limits.stateOutputPiece / 3)

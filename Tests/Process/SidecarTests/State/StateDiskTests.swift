@@ -64,7 +64,7 @@ struct StateDiskTests {
         }
     }
 
-    @Test("every operation does what the seam says, and a symbolic link is no file")
+    @Test("each disk operation follows its interface's contract, and a symbolic link isn't treated as a file")
     func operations() throws {
         try withDirectory { path in
             let directory = try StateDirectory(path: path)

@@ -72,7 +72,7 @@ struct SpanExporterTests {
         #expect(Array(request[end.upperBound...]) == FlowSpans.request([record(1), record(2)], from: source))
     }
 
-    @Test("what a collector refuses is dropped; a busy, silent or broken one leaves the spans waiting")
+    @Test("spans that a collector rejects are dropped, but stay queued if it is busy, silent or broken")
     func failures() async throws {
         let refusing = try Collector(answer: "HTTP/1.1 400 Bad\r\ncontent-length: 0\r\n\r\n")
         #expect(try await export(to: refusing.port).droppedCount == 2)

@@ -128,7 +128,7 @@ struct LinearizabilityTests {
 
     // MARK: Of our own
 
-    @Test("what nobody knows to have happened may have, at any time since")
+    @Test("an operation with an unknown outcome may take effect at any time after its call")
     func unknown() {
         let checker = Linearizability(initial: Int?.none, step: Register.step)
         let lost = Linearizability<Int?, Register>.Operation(call: 0, end: .max, .write(1))

@@ -31,7 +31,7 @@ struct RaftWorldTests {
         #expect(counts.snapshots > worlds && counts.memberships > worlds / 2)
     }
 
-    @Test("the same seed goes the same way, and another one another")
+    @Test("the same seed gives the same run, and different seeds give different runs")
     func determinism() {
         let hashes = (UInt64(1)...6).map { RaftScenario(seed: $0, milliseconds: 2_000).run().hash }
         #expect(hashes == (UInt64(1)...6).map { RaftScenario(seed: $0, milliseconds: 2_000).run().hash })

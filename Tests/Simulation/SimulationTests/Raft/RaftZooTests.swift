@@ -4,7 +4,7 @@ import Simulator
 import Testing
 
 /// Deliberate bugs, each of which the simulated worlds must detect.
-@Suite("A zoo of faults of Raft")
+@Suite("Injected Raft faults")
 struct RaftZooTests {
     struct Exhibit: CustomTestStringConvertible, Sendable {
         let mutant: RaftMutant
@@ -48,7 +48,7 @@ struct RaftZooTests {
         .commitsOldTerm, .keepsConflict, .installsOlder, .leadsForever,
     ]
 
-    @Test("every switch is in the zoo, or known to have escaped")
+    @Test("every Raft mutant is listed as either detected or known to escape")
     func complete() {
         let known = Self.exhibits.map(\.mutant) + Self.escaped
         #expect(Set(known) == Set(RaftMutant.allCases).subtracting([.none]))

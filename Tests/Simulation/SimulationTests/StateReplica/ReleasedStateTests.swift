@@ -47,7 +47,7 @@ struct ReleasedStateTests {
         ("GET other.text", "o"), ("EXISTS gone", ":0"),
     ]
 
-    @Test("opens whole", arguments: [0, 1])
+    @Test("a released version's state opens with all its keys", arguments: [0, 1])
     func opens(index: Int) throws {
         let replica = try ReleasedStateTests.replica(index)
         #expect(replica.isReady && replica.failure == nil)
@@ -58,7 +58,7 @@ struct ReleasedStateTests {
         #expect(ReleasedStateTests.answer(replica, "DBSIZE") == (index == 0 ? ":12" : ":11"))
     }
 
-    @Test("is merged with the other replica's, and goes on")
+    @Test("two replicas' states from a released version merge, and accept further writes")
     func merges() throws {
         let replicas = [try ReleasedStateTests.replica(0), try ReleasedStateTests.replica(1)]
         replicas[0].meet(replicas[1].id)

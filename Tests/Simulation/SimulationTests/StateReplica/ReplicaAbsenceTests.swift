@@ -43,7 +43,7 @@ struct ReplicaAbsenceTests {
         #expect(Set(replicas.map(\.keyspaceDigest)).count == 1)
     }
 
-    @Test("one that has ended in order costs the others nothing, and finds everything when it is back")
+    @Test("a replica that shut down cleanly costs the others no log space, and catches up on its return")
     func farewell() {
         let replicas = together()
         let last = replicas[2]
@@ -75,7 +75,7 @@ struct ReplicaAbsenceTests {
         expectEqual(replicas)
     }
 
-    @Test("one that has ended in order is waited for if it alone has another's change")
+    @Test("a replica that shut down cleanly is waited for if it alone holds another replica's change")
     func onlyHolder() {
         let replicas = together()
         let (origin, holder) = (replicas[0], replicas[2])
@@ -108,7 +108,7 @@ struct ReplicaAbsenceTests {
         expectEqual(replicas)
     }
 
-    @Test("one that is started again within a moment is waited for")
+    @Test("a replica that restarts quickly catches up from the log, without a state transfer")
     func restart() {
         let replicas = together()
         replicas[2].leave()
@@ -127,7 +127,7 @@ struct ReplicaAbsenceTests {
         expectEqual(replicas)
     }
 
-    @Test("one that has vanished costs a bounded part, and what it wrote is merged when it is back")
+    @Test("the log kept for a vanished replica is bounded, and that replica's writes merge on its return")
     func vanished() {
         let replicas = together()
         for replica in replicas { replica.absentLogBytesMaximum = 4_000 }
@@ -153,7 +153,9 @@ struct ReplicaAbsenceTests {
         expectEqual(replicas)
     }
 
-    @Test("where nothing is kept for them, a newcomer isn't sent overwritten values", arguments: [0, 4_000])
+    @Test(
+        "with no log kept for absent replicas, a new replica never receives overwritten values",
+        arguments: [0, 4_000])
     func overwritten(bound: Int) {
         let first = together()[0]
         let newcomer = SimulatedReplica(4, group: ReplicaLifeTests.group)
@@ -171,7 +173,7 @@ struct ReplicaAbsenceTests {
         #expect(String(decoding: kept, as: UTF8.self).contains("hunter2") == (bound > 0))
     }
 
-    @Test("one that was always alone keeps no changes for others")
+    @Test("a replica that never had peers keeps only a small log of changes")
     func alone() {
         let replica = SimulatedReplica(1, group: ReplicaLifeTests.group)
         replica.settle()

@@ -49,7 +49,7 @@ struct ReplicaConsumerTests {
             (pending, "1 1-0 1-0 ann 1")),
     ]
 
-    @Test("end as the tables say", arguments: tables)
+    @Test("consumer group scenarios with partitions converge to the expected results", arguments: tables)
     func outcome(table: Table) {
         let stage = ReplicaStage()
         stage.play(table.steps)

@@ -193,7 +193,7 @@ struct ReplicaLifeTests {
         #expect(two.ask("GET", "n") == "$1\r\n7\r\n")
     }
 
-    @Test("what one replica changes is told to those who listen at the other, once, and to nobody else")
+    @Test("a change produces its keyspace events once on each replica")
     func events() {
         let one = replica(1)
         let two = replica(2)
@@ -240,7 +240,7 @@ struct ReplicaLifeTests {
         #expect(words.map(String.init) == expected.map(String.init))
     }
 
-    @Test("one that comes late gets everything, and keeps it")
+    @Test("a replica that joins late receives all data, and keeps it across a restart")
     func late() {
         let one = replica(1)
         for round in 0..<300 { _ = one.ask("HSET", "h\(round % 7)", "f\(round)", String(round)) }

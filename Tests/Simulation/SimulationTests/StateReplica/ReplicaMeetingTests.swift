@@ -7,7 +7,7 @@ import Testing
 ///
 /// A table is read from left to right: `a`, `b` and `c` run commands, `wait` lets milliseconds go by, `part` and `meet`
 /// cut all links and mend them. The replicas begin connected.
-@Suite("Commands that hadn't seen each other")
+@Suite("Concurrent commands on different replicas")
 struct ReplicaMeetingTests {
     struct Table: CustomTestStringConvertible, Sendable {
         let steps: String
@@ -88,7 +88,8 @@ struct ReplicaMeetingTests {
         Table("part; a XADD k 100-1 f a; b XADD k 100-1 f a; meet", ("XLEN k", "1")),
     ]
 
-    @Test("end as the time tables say", arguments: expiries + types)
+    @Test(
+        "concurrent expiries and type changes converge to the expected results", arguments: expiries + types)
     func tables(table: Table) {
         let stage = ReplicaStage()
         stage.play(table.steps)
@@ -131,7 +132,9 @@ struct ReplicaMeetingTests {
         return stage.replicas.map { stage.ask($0, "DBSIZE") }
     }
 
-    @Test("what a replica left unsaid when it was killed it says after its start")
+    @Test(
+        "a replica that is killed while handling a peer's deltas still propagates an expiry after its restart"
+    )
     func killed() {
         let stage = ReplicaStage()
         stage.play("part; a INCR k; a PEXPIRE k 1000; b INCR k; wait 2000")

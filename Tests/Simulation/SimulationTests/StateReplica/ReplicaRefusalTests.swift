@@ -82,7 +82,7 @@ struct ReplicaRefusalTests {
         #expect(said.count == 1 && said[0].contains("local writes are not replicated"), "\(other.logged)")
     }
 
-    @Test("under `conditional: warn` each command that decides here alone is named once")
+    @Test("conditional: warn logs each conditional command once")
     func conditional() {
         let replica = SimulatedReplica(1, group: ReplicaLifeTests.group)
         replica.settings.server.conditional = .warn

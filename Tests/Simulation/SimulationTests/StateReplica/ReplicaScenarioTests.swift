@@ -15,13 +15,13 @@ struct ReplicaScenarioTests {
         }
     }
 
-    @Test("hold", arguments: found + known)
+    @Test("each named scenario runs without a violation", arguments: found + known)
     func scenario(_ named: Named) {
         let outcome = named.scenario.run()
         #expect(outcome.violation == nil)
     }
 
-    @Test("do what their names say")
+    @Test("the named scenarios exercise writes, state transfers, refusals and clock refusals")
     func coverage() {
         let counts = Self.known.map { $0.scenario.run().counts }
         #expect(counts.allSatisfy { $0.acknowledged > 0 })

@@ -117,7 +117,7 @@ struct ReplicaSetBackTests {
     }
 
     @Test(
-        "it gets its lost changes back, and the others get its new ones",
+        "a replica whose disk was reverted recovers its lost changes, and its peers get its new ones",
         arguments: [false, true], 1...4 as ClosedRange<UInt64>)
     func rejoins(isClean: Bool, seed: UInt64) {
         var random = SeededRandom(seed: seed)

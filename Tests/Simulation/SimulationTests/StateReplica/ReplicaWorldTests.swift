@@ -46,10 +46,10 @@ struct ReplicaWorldTests {
     /// 3527: a delta that waited for changes that all had lost was joined after its origin had been sealed without it.
     /// 4772: a replica reported how much it had from a departed replica, and then joined more of its deltas, which had waited
     /// there for others and which all other replicas had lost.
-    @Test("what was mended stays so", arguments: [647, 1793, 3114, 3527, 4772] as [UInt64])
+    @Test("seeds that once found bugs still pass", arguments: [647, 1793, 3114, 3527, 4772] as [UInt64])
     func mended(_ seed: UInt64) { #expect(ReplicaScenario(seed: seed).run().violation == nil) }
 
-    @Test("the same seed goes the same way, and another one another")
+    @Test("the same seed gives the same run, and different seeds give different runs")
     func determinism() {
         let hashes = (UInt64(1)...6).map { ReplicaScenario(seed: $0, length: 60).run().hash }
         #expect(hashes == (UInt64(1)...6).map { ReplicaScenario(seed: $0, length: 60).run().hash })

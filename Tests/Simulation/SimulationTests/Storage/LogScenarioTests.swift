@@ -23,7 +23,7 @@ struct LogScenarioTests {
         #expect(recovered > Self.seeds.count * 5)
     }
 
-    @Test("the same seed goes the same way, and another one another")
+    @Test("the same seed gives the same run, and different seeds give different runs")
     func determinism() {
         let hashes = (UInt64(1)...50).map { LogScenario(seed: $0).run().hash }
         #expect(hashes == (UInt64(1)...50).map { LogScenario(seed: $0).run().hash })

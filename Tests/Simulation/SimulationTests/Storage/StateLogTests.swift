@@ -53,7 +53,7 @@ struct StateLogTests {
         #expect(log.opening?.isClean == false && log.last == 209)
     }
 
-    @Test("what comes while the disk works goes with the next sync, all of it")
+    @Test("records appended during a sync are all committed by the next sync")
     func groupCommit() {
         var log = Self.opened(
             StateLogConfiguration(group: Self.group, segmentBytes: 1 << 20))
@@ -67,7 +67,7 @@ struct StateLogTests {
     }
 
     @Test(
-        "nobody waits for a write's end that nothing follows; a sync's end is waited for, and a write's before another",
+        "the log waits for a disk operation only if it is a sync, or a write that another write follows",
         arguments: [.none, .always] as [StateLogConfiguration.FsyncPolicy])
     func outcomesThatAreWanted(fsync: StateLogConfiguration.FsyncPolicy) {
         var log = Self.opened(
@@ -104,7 +104,7 @@ struct StateLogTests {
         #expect(log.isClosed && log.promised == 220)
     }
 
-    @Test("a snapshot stands for what it includes, and its segments are used again")
+    @Test("a snapshot replaces the records that it covers, and their segments are reused")
     func compaction() throws {
         var log = Self.opened()
         write(2_000, &log)

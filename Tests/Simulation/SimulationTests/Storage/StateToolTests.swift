@@ -106,7 +106,7 @@ struct StateToolTests {
         #expect(!isWhole(bytes + [0]))
     }
 
-    @Test("a chunk past its limit isn't one of an export")
+    @Test("an export with a chunk over the size limit is refused")
     func chunkLimit() {
         for (count, isTaken) in [
             (Limits.stateChunkBytesMaximum, true), (Limits.stateChunkBytesMaximum + 1, false),

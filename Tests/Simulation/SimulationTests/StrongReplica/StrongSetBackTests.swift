@@ -30,7 +30,9 @@ struct StrongSetBackTests {
         return disk
     }
 
-    @Test("it catches up under the same leader, and its clients' writes run", arguments: [3, 60])
+    @Test(
+        "a follower whose disk was reverted catches up under the same leader, and serves its clients' writes",
+        arguments: [3, 60])
     func catchesUp(writes: Int) throws {
         let leader = try #require(world.replicas.firstIndex { $0.isLeading })
         let follower = (leader + 1) % 3

@@ -29,7 +29,7 @@ struct StrongSummaryTests {
         return world.bytesCarried - before
     }
 
-    @Test("an entry names the change and doesn't list it, and is read again after a restart")
+    @Test("a large change is logged as a small summary entry, which is replayed after a restart")
     func short() {
         let world = filled()
         for words in [

@@ -43,7 +43,7 @@ struct StrongWorldTests {
         world.replicas.reduce(0) { $0 + $1.leaderships }
     }
 
-    @Test("a command of seconds costs no leader its office, wherever it runs; one that never ends does")
+    @Test("a command that runs for seconds on any replica causes no election, but a stuck leader is replaced")
     func longCommands() throws {
         let world = calm()
         let before = leaderships(world)
@@ -66,7 +66,7 @@ struct StrongWorldTests {
     }
 
     @Test(
-        "a value that needs longer than an election on its way changes no leader, and comes once",
+        "a value whose transfer outlasts the election timeout is replicated without a change of leader",
         arguments: [nil, 0, 1, 2] as [Int?])
     func largeValues(_ old: Int?) throws {
         let world = calm()
@@ -105,7 +105,7 @@ struct StrongWorldTests {
         #expect(world.ask(0, [["INCR", "count"]])?.first?.text == "1")
     }
 
-    @Test("the same seed goes the same way")
+    @Test("the same seed gives the same run")
     func determinism() {
         let hashes = (UInt64(1)...4).map { StrongScenario(seed: $0, milliseconds: 2_000).run().hash }
         #expect(hashes == (UInt64(1)...4).map { StrongScenario(seed: $0, milliseconds: 2_000).run().hash })

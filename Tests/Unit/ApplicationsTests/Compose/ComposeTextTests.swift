@@ -27,7 +27,7 @@ import Workloads
     }
 
     @Test(
-        "what is no variable is refused, with what to write",
+        "a malformed variable reference is refused",
         arguments: ["${", "${}", "${A B}", "${1}", "${SET!}"])
     func refusals(text: String) {
         #expect(throws: ConfigurationError.self) { try expand(text) }
@@ -40,7 +40,7 @@ import Workloads
         #expect(throws: ConfigurationError.self) { try expand("${EMPTY:?}") }
     }
 
-    @Test("variables stand in each other so deeply, and no deeper")
+    @Test("the nesting depth and the expanded size of variables are limited")
     func depth() throws {
         func nested(_ depth: Int) -> String {
             String(repeating: "${NO:-", count: depth) + "x" + String(repeating: "}", count: depth)

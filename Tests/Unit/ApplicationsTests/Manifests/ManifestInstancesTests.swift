@@ -69,7 +69,7 @@ import Workloads
             ])
     }
 
-    @Test("one of version 1, and one that says no metric")
+    @Test("a v1 autoscaler sets the CPU target, which defaults to 80%")
     func first() throws {
         for (line, share) in [("targetCPUUtilizationPercentage: 50", 50), ("", 80)] as [(String, UInt64)] {
             let plan = try ManifestFixture.plan(
@@ -115,7 +115,7 @@ import Workloads
         }
     }
 
-    @Test("a budget is that of whom it selects, and several workloads share it")
+    @Test("a PodDisruptionBudget applies to the workloads that it selects, and can be shared by several")
     func budget() throws {
         let budget = { (selector: String, number: String) in
             """

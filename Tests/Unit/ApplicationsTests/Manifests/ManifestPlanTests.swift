@@ -205,7 +205,7 @@ import Workloads
         #expect(plan.files[1].path == "secret-keys.token")
     }
 
-    @Test("what runs once, on each host, or in so many numbered pieces")
+    @Test("Jobs, indexed Jobs and DaemonSets become the corresponding workloads")
     func kinds() throws {
         func job(_ spec: String) -> String {
             """
@@ -240,7 +240,7 @@ import Workloads
             everywhere.findings.contains { $0.fate == .otherwise("extensions/v1beta1 is read as apps/v1") })
     }
 
-    @Test("probes, rights, time and room are taken over")
+    @Test("a Pod's probes, security context, grace period and resources carry over")
     func life() throws {
         let plan = try ManifestFixture.plan(
             """

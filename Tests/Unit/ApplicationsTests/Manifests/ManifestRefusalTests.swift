@@ -20,7 +20,7 @@ import Workloads
     }
 
     @Test(
-        "is refused by line, with the reason and what to do",
+        "an unusable manifest is refused with its line, the reason and a fix",
         arguments: [
             (pod("comand: [a]"), 9, "unknown field comand", "did you mean command?"),
             (

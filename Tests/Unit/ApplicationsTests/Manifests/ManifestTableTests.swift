@@ -20,7 +20,7 @@ struct ManifestTableTests {
     }
 
     @Test(
-        "each field stands once below another, and one that takes a value over isn't said to have no effect")
+        "each field path is listed once, and no field that is read is documented as having no effect")
     func rows() {
         for kind in ManifestKind.allCases {
             let lines = ManifestField.lines(kind.fields)

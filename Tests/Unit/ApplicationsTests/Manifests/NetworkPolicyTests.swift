@@ -5,7 +5,7 @@ import Workloads
 @testable import Applications
 
 @Suite("NetworkPolicies") struct NetworkPolicyTests {
-    @Test("permit among the workloads exactly what a cluster would, in a hundred made-up cases")
+    @Test("NetworkPolicies allow exactly the connections that a cluster would, in 100 generated cases")
     func truthTables() throws {
         var (open, closed) = (0, 0)
         for seed in 1...100 as ClosedRange<UInt64> {
@@ -27,7 +27,7 @@ import Workloads
 
         """
 
-    @Test("addresses outside become ways out, without what is excepted")
+    @Test("an egress ipBlock becomes egress rules, without its except ranges")
     func blocks() throws {
         let plan = try ManifestFixture.plan(
             NetworkPolicyTests.pod + """
@@ -47,7 +47,7 @@ import Workloads
         #expect(configuration.accepts.map(\.from.description) == ["*/*"])
     }
 
-    @Test("report an IPv6 block of egress, and keep the IPv4 block beside it")
+    @Test("an IPv6 egress block is reported as having no effect, and the IPv4 block beside it is kept")
     func ipv6Egress() throws {
         let plan = try ManifestFixture.plan(
             NetworkPolicyTests.pod + """
@@ -66,7 +66,7 @@ import Workloads
         #expect(texts.count { $0.hasPrefix("egress to 2001:db8::/32 has no effect") } == 1, "\(texts)")
     }
 
-    @Test("leave a workload that nobody may call its ports, so that it can be opened while it runs")
+    @Test("a workload under a deny-all policy accepts no caller, but remains a server")
     func closed() throws {
         let plan = try ManifestFixture.plan(
             NetworkPolicyTests.pod + """
@@ -80,7 +80,7 @@ import Workloads
     }
 
     @Test(
-        "say who comes to a published port from outside",
+        "ingress rules decide which outside clients may use a published port",
         arguments: [
             ("", ["80:8080"], [[]]), ("ingress: [{}]", ["80:8080"], [[]]),
             ("ingress: [{from: [{ipBlock: {cidr: 192.0.2.0/24}}]}]", ["80:8080"], [["192.0.2.0/24"]]),

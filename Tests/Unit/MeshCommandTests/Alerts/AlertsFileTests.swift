@@ -23,7 +23,7 @@ struct AlertsFileTests {
         return AlertRequest(AlertMessage(incident, isEnd: false, to: receiver, from: "a"), at: time)
     }
 
-    @Test("the form follows from the key or the server, however the file was saved")
+    @Test("a receiver's kind is inferred from its key or URL, regardless of a BOM or line endings")
     func forms() throws {
         let text = """
             mesh: 1

@@ -25,7 +25,7 @@ import Testing
         #expect(Gzip.checksum([]) == 0)
     }
 
-    @Test("it holds what helps, without the secrets of a command line, a log and a key")
+    @Test("a support bundle has diagnostics, but no secret from a command line, a log or a key file")
     func content() throws {
         let mesh = FakeMesh()
         mesh.start(

@@ -4,7 +4,7 @@ import Testing
 
 @Suite struct RedactionTests {
     @Test(
-        "what looks like a secret is taken out, and its name stays",
+        "values that look like secrets are redacted, and their names are kept",
         arguments: [
             (#"{"command":["psql","--password","hunter2","-h","db"]}"#, "hunter2"),
             (#"command: [app, "--api-key", "k-123456"]"#, "k-123456"),
@@ -35,7 +35,7 @@ import Testing
     }
 
     @Test(
-        "of a workload's command stay the program and the names of its options",
+        "redaction keeps only the program and the option names of a workload's command",
         arguments: [
             (
                 ["redis-server", "--requirepass", "rpass111"],
@@ -71,7 +71,7 @@ import Testing
     }
 
     @Test(
-        "what the mesh says every day stays as it is",
+        "ordinary mesh output isn't redacted",
         arguments: [
             #"{"identity":"spiffe://local-1/ns/default/w/web","policy_head":{"epoch":0,"hash":"00ff"}}"#,
             "2026-01-01T00:00:00Z info session with default/web established",

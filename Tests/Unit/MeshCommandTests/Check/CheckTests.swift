@@ -45,7 +45,7 @@ import Testing
         #expect(NamespaceChecks.tap(NamespaceProbe(namespaces: 0, tap: EPERM)).state == .note)
     }
 
-    @Test("the probe leaves nothing behind, and tells the same twice")
+    @Test("the namespace probe leaves no network device behind, and gives the same result twice")
     func probes() {
         let before = FileBytes.names(in: "/sys/class/net")
         #expect(NamespaceProbe.run() == NamespaceProbe.run())

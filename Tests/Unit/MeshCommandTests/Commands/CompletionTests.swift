@@ -13,7 +13,7 @@ import Testing
     }
 
     @Test(
-        "bash completes commands, nouns and options by it",
+        "the bash script completes commands, subcommands and options",
         arguments: [
             ("mesh pi", ["ping"]), ("mesh records v", ["verify"]), ("mesh drill ", ["cut"]),
             ("mesh hosts dr", ["drain"]), ("mesh drain --of", ["--off"]),

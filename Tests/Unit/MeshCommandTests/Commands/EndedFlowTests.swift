@@ -5,7 +5,7 @@ import Testing
 @Suite struct EndedFlowTests {
     static let name = "state/records/default/web/3f9a01c2d4e5f6070011223344556677.jsonl"
 
-    @Test("a flow that is over is known by its records, once an end, by its last line")
+    @Test("whois finds an ended flow in the records, and shows only its last line")
     func ended() throws {
         let mesh = FakeMesh()
         let lines = RecordFixture.lines([

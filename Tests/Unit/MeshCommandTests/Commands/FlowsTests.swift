@@ -42,7 +42,7 @@ import Workloads
         #expect(json.contains(#""prev":"ff""#))
     }
 
-    @Test("what both ends tell is one flow, and 100 columns hold it")
+    @Test("a flow that both ends report is shown once, within 100 columns")
     func joined() throws {
         let mesh = FakeMesh()
         let time = "2026-01-01T00:00:00.000Z"
@@ -132,7 +132,7 @@ import Workloads
 }
 
 @Suite struct WhoisTests {
-    @Test("an address is told by who was given it, who calls it, or who has a flow with it")
+    @Test("whois identifies an address as a workload's own, a callee's, or a flow's peer")
     func addresses() throws {
         let mesh = FakeMesh()
         let flow = FlowsTests.record("open", id: FlowsTests.id, time: "t")

@@ -29,7 +29,8 @@ import Testing
             """
     }
 
-    @Test("identity show tells chain, keys, life, executable and interpreter of one, and all on lines")
+    @Test(
+        "identity show prints one workload's chain, keys, lifetime and digests, or a line for each workload")
     func shows() throws {
         let mesh = FakeMesh()
         mesh.start("default/web", ["/identity": .init(200, Self.report())])
@@ -80,7 +81,7 @@ import Testing
         return RotationDryRun(change, IdentityReport.ask(try Instance.all(in: mesh.paths)))
     }
 
-    @Test("roots that leave are missed by who rests on them, and by its peers")
+    @Test("a dry run of a root's removal reports each certificate and peer that depends on that root")
     func roots() throws {
         #expect(try rehearse(.roots(["aa"]), Self.report()).problems.isEmpty)
         let both = try rehearse(.roots(["bb"]), Self.report()).problems.map(\.text)
@@ -101,7 +102,7 @@ import Testing
         #expect(unaware.text("sign").hasPrefix("would be cut: default/web"))
     }
 
-    @Test("who doesn't answer can't be said to be safe")
+    @Test("a rotation's dry run reports a sidecar that doesn't answer as a problem")
     func silent() throws {
         let mesh = FakeMesh()
         mesh.start("default/web", ["/identity": .init(500, "broken")])

@@ -8,7 +8,7 @@ import Testing
 
 @Suite struct UnknownCommandTests {
     @Test(
-        "a command of another tool, or a slip of the pen, gets the one that is meant",
+        "another tool's command or a typo gets a suggestion of the mesh command",
         arguments: [
             ("ls", "mesh status"), ("log", "mesh logs"), ("port-forward", "mesh forward"),
             ("kill", "mesh shutdown"), ("launch", "mesh-launch"), ("attach", "mesh exec"),
@@ -34,7 +34,7 @@ import Testing
         #expect((try Mesh.parseAsRoot(["logs", option, "web"]) as? Logs)?.tail == "5")
     }
 
-    @Test("right words, options and help are nobody's slip")
+    @Test("valid commands, options and help aren't treated as typos")
     func silent() {
         for words in [
             ["status", "ps"], ["--version"], ["help", "status"], ["policy", "show"], ["policy", "--help"], [],
@@ -44,7 +44,7 @@ import Testing
 }
 
 @Suite struct KnownNamesTests {
-    @Test("a name is known that runs here, is connected with what does, or has left records")
+    @Test("a name is known if it runs here, is a peer of a running workload, or has records")
     func known() throws {
         let mesh = FakeMesh()
         mesh.start("default/web")

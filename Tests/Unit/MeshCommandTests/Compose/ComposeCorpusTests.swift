@@ -25,7 +25,7 @@ struct ComposeCorpusTests {
         return ComposePlan(project, surroundings, host: ComposeFiles.host)
     }
 
-    @Test("nineteen of twenty can be applied, and every key of all is told")
+    @Test("at least 85% of the real compose files can be applied, and every service key is accounted for")
     func all() throws {
         guard !ComposeCorpusTests.files.isEmpty else { return }
         var refused: [String] = []

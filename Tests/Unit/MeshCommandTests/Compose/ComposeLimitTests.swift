@@ -11,7 +11,7 @@ import Workloads
 @Suite struct ComposeLimitTests {
     private func service(_ lines: String) -> String { "services:\n  web:\n    image: a\n    \(lines)\n" }
 
-    @Test("an entry publishes so many ports")
+    @Test("the number of ports in one entry is limited")
     func ports() throws {
         let last = 9_999 + Limits.composePortsMaximum
         let most = try ComposeFiles.plan(service("ports: [\"10000-\(last):10000-\(last)\"]"))
@@ -22,7 +22,7 @@ import Workloads
         #expect(more.refusals.first?.contains("the maximum is \(Limits.composePortsMaximum)") == true)
     }
 
-    @Test("a network has so many services")
+    @Test("the number of services in one network is limited")
     func network() throws {
         func plan(_ count: Int) throws -> ComposePlan {
             try ComposeFiles.plan("services:\n" + (0..<count).map { "  s\($0): {image: a}\n" }.joined())
@@ -33,7 +33,7 @@ import Workloads
         )
     }
 
-    @Test("files are included so many times")
+    @Test("the number of includes is limited")
     func inclusions() throws {
         func files(_ count: Int) -> [String: String] {
             [
@@ -45,7 +45,7 @@ import Workloads
         #expect(throws: FileNote.self) { try ComposeFiles.plan(files(Limits.composeInclusionsMaximum + 1)) }
     }
 
-    @Test("a file of variables has so many bytes, and other encodings in its comments alone")
+    @Test("an env file has a size limit, and may have invalid UTF-8 only in comments")
     func text() throws {
         #expect(try SavedText.text(Array("A=1\r\nB=2\r".utf8), atMost: 9) == "A=1\nB=2\n")
         #expect(throws: ConfigurationProblem.self) { try SavedText.text(Array("A=1".utf8), atMost: 2) }
@@ -56,7 +56,7 @@ import Workloads
         #expect(error?.line == 2)
     }
 
-    @Test("values stand so deeply in each other")
+    @Test("the nesting depth of values is limited")
     func depth() throws {
         func nested(_ depth: Int) -> String {
             "x-a: " + String(repeating: "[", count: depth) + String(repeating: "]", count: depth) + "\n"
@@ -67,7 +67,7 @@ import Workloads
         #expect(throws: FileNote.self) { try ComposeFiles.plan(nested(Limits.composeDepthMaximum)) }
     }
 
-    @Test("a file has so many bytes, and a project so many files")
+    @Test("a compose file's size and a project's number of files are limited")
     func sizes() throws {
         let text = service("")
         let filled = text + String(repeating: "#", count: Limits.composeFileBytesMaximum - text.utf8.count)

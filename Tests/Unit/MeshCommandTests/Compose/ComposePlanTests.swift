@@ -65,7 +65,7 @@ struct ComposePlanTests {
     }
 
     @Test(
-        "what can't be had is refused at its line, with what to do",
+        "an unsupported or invalid setting is refused with its line and a fix",
         arguments: [
             ("privileged: true", "privileged mode"),
             ("network_mode: host", "list its ports"), ("devices: [ttyUSB0]", "is not a valid device"),
@@ -113,7 +113,7 @@ struct ComposePlanTests {
         }
     }
 
-    @Test("limits are read in both of their places, and what can't be one is refused")
+    @Test("limits are read from service keys and from deploy.resources, and an invalid limit is refused")
     func limits() throws {
         let plan = try ComposeFiles.plan(
             """
@@ -132,7 +132,7 @@ struct ComposePlanTests {
             bad.refusals.count == 1 && bad.refusals[0].contains("use at least 6 MiB"), "\(bad.refusals)")
     }
 
-    @Test("what is done otherwise, or not at all, is said")
+    @Test("settings that behave differently or have no effect are reported")
     func others() throws {
         let plan = try ComposeFiles.plan(
             """
@@ -173,7 +173,7 @@ struct ComposePlanTests {
         #expect(plan.caddyfile == "a.example {\n\thandle /api* {\n\t\treverse_proxy web:80\n\t}\n}\n")
     }
 
-    @Test("mesh's own keys stand in place of what follows from the others, and its state in place of a Redis")
+    @Test("x-mesh keys override derived settings, and state: replaces a Redis service")
     func ownKeys() throws {
         let plan = try ComposeFiles.plan(
             """

@@ -33,7 +33,9 @@ struct IgnoredSettingTests {
             ])
     }
 
-    @Test("so is one at the top, on a volume or a network, in an override or in an included file")
+    @Test(
+        "an ineffective x-mesh is reported at the top level, on a volume or network, in an override or in an include"
+    )
     func elsewhere() throws {
         let db = "services: {db: {image: a}}\n"
         let own = "x-mesh: {copies: 2, egress: none}"

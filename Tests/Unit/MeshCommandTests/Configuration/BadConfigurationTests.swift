@@ -134,7 +134,7 @@ struct BadFile: CustomTestStringConvertible, Sendable {
     @Test("a file of the wrong form is refused with its line and the fix", arguments: form)
     func refusesForms(bad: BadFile) { expect(bad) }
 
-    @Test("a value that can't be is refused with its line and the fix", arguments: values)
+    @Test("an invalid value is refused with its line and the fix", arguments: values)
     func refusesValues(bad: BadFile) { expect(bad) }
 
     @Test("an entry of a list that can't be is refused with its line and the fix", arguments: lists)
@@ -192,7 +192,7 @@ struct BadFile: CustomTestStringConvertible, Sendable {
     }
 
     @Test(
-        "what would be huge once written out is refused before it is",
+        "YAML alias bombs are refused before they are expanded",
         arguments: [
             "? *a : &a x", "[&a x, *a]", "k: &a [x, *a]\n? *a\n: 1", "- &a {? *a : *a}",
             "&a1 a,*a1", "&a1: *a1,", "-&a1,*a1",

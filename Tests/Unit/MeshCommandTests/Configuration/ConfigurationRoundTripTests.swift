@@ -110,7 +110,7 @@ import Workloads
     }
 
     @Test(
-        "what concerns images, names and places is read in people's spellings, and printed so that it reads the same"
+        "image, name and placement settings accept common spellings, and round-trip through printing"
     )
     func images() throws {
         let read = try compile(
@@ -150,7 +150,7 @@ import Workloads
         #expect(try WorkloadConfiguration(canonical: read.encoded()) == read)
     }
 
-    @Test("what only an image has is refused without one, by its line")
+    @Test("a setting that needs an image is refused without one")
     func withoutImage() {
         for line in ["volumes: [\"data:/data\"]", "entrypoint: [x]", "user: 1000", "read-only: true"] {
             #expect(throws: ConfigurationFailure.self) { try compile("mesh: 1\nworkload: web\n\(line)") }

@@ -7,7 +7,7 @@ import Workloads
 
 @Suite("The shells' completion of mesh-launch")
 struct LaunchCompletionTests {
-    @Test("each shell's knows every option", arguments: [CompletionShell.bash, .zsh, .fish])
+    @Test("each shell's completion script has every option", arguments: [CompletionShell.bash, .zsh, .fish])
     func options(_ shell: CompletionShell) {
         let script = LaunchCompletion.script(for: shell)
         for name in ConfigurationKey.all.compactMap(\.flag?.name) + LaunchOption.all.map(\.name) {

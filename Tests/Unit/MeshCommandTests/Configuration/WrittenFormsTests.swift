@@ -16,7 +16,7 @@ import Workloads
     }
 
     @Test(
-        "ports",
+        "serves accepts ports in each common spelling",
         arguments: [
             ("serves: [8080]", [ServicePort(8080, .tcp)]), ("serves: 8080", [ServicePort(8080, .tcp)]),
             ("serves: [\"8080\"]", [ServicePort(8080, .tcp)]),
@@ -34,7 +34,7 @@ import Workloads
     }
 
     @Test(
-        "callers",
+        "accepts takes callers in each common spelling",
         arguments: [
             ("accepts: [\"client:8080\"]", "default/client", [8080]),
             ("accepts: client", "default/client", []),
@@ -52,7 +52,7 @@ import Workloads
     }
 
     @Test(
-        "callees",
+        "calls accepts callees in each common spelling",
         arguments: [
             ("calls: db", "default/db"), ("calls: [db:5432]", "default/db:5432"),
             ("calls: [db.mesh]", "default/db"), ("calls: [db.shop.mesh:5432]", "shop/db:5432"),
@@ -74,7 +74,7 @@ import Workloads
     }
 
     @Test(
-        "hosts outside",
+        "egress accepts hosts, URLs, networks and port ranges",
         arguments: [
             ("egress: api.example.com:443", "api.example.com:443"),
             ("egress: [\"https://API.example.com\"]", "api.example.com:443"),
@@ -96,13 +96,13 @@ import Workloads
         #expect(try compile(line).configuration.egress.map(\.spelling) == [host])
     }
 
-    @Test("paths of sockets")
+    @Test("a socket path may have a unix:// prefix or a trailing slash")
     func sockets() throws {
         let read = try compile("sockets: [\"unix:///run/x.sock\", /run/postgresql/]").configuration
         #expect(read.sockets == ["/run/x.sock", "/run/postgresql"])
     }
 
-    @Test("words in any letter case")
+    @Test("keyword values are case-insensitive")
     func words() throws {
         let read = try compile(
             "consistency: Eventual\ndatapath: SLIRP\nfsync: Always\nconditional: Deny\nrecords: REQUIRED\notlp: None"
@@ -117,7 +117,7 @@ import Workloads
     }
 
     @Test(
-        "what can't work is refused with the reason, and a way",
+        "a value that can't work is refused with the reason and a fix",
         arguments: [
             ("egress: [localhost]", "is the workload itself", "run the server as a workload"),
             ("egress: [\"2001:db8::7\"]", "supports only IPv4", "write the host's name"),
@@ -178,7 +178,7 @@ import Workloads
     }
 
     @Test(
-        "a note tells of what can be used, and hardly means what it says",
+        "a valid but probably mistaken value gets a note",
         arguments: [
             ("command: [\"python3 app.py\"]", "\"python3 app.py\""), ("command: [ls, \"|\", wc]", "|"),
             ("command: [A=1, ls]", "the assignment A=1"), ("command: [echo, $(date)]", "$(…)"),

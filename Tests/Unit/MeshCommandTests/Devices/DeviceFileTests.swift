@@ -19,7 +19,7 @@ import Workloads
         """
 
     @Test(
-        "all is each device of a kind, a later directory holds, and a broken file matters only to a missed device"
+        "all selects every CDI device of a kind, a later directory wins, and a broken file matters only if a device is missing"
     )
     func catalog() throws {
         let mesh = FakeMesh()
@@ -40,7 +40,7 @@ import Workloads
     }
 
     @Test(
-        "compose's ways to ask for a device",
+        "each compose syntax for requesting a device is understood",
         arguments: [
             ("gpus: all", "gpu=all"), ("gpus: [{driver: amd, count: 2}]", "amd.com/gpu=0 amd.com/gpu=1"),
             ("devices: [nvidia.com/gpu=all]", "nvidia.com/gpu=all"),

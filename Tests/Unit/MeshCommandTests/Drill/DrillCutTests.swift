@@ -15,7 +15,7 @@ import Testing
             #"{"samples_ns":[\#(samples)],"last_byte_max_ns":900000,"bytes_after_cut":\#(after),"flows_open":7}"#
     }
 
-    @Test("the figures are flat, and those of the samples")
+    @Test("the drill's JSON has the sample count and percentiles as top-level members")
     func figures() throws {
         let answer = try drill(.init(200, DrillCutTests.told(0)), "--json")
         let json = try #require(JSON(parsing: Array(answer.text.utf8)))
@@ -27,7 +27,7 @@ import Testing
         #expect(try drill(.init(200, DrillCutTests.told(0))).text.contains("7 real flows"))
     }
 
-    @Test("a byte after a cut is a failure, and so is a sidecar that can't")
+    @Test("a drill fails if a byte moves after a cut, or if the sidecar can't run it")
     func failures() throws {
         #expect(try drill(.init(200, DrillCutTests.told(1))).exitCode == 1)
         let failure = #expect(throws: CommandError.self) { try drill(.init(409, "a drill is under way")) }

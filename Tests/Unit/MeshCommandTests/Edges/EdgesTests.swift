@@ -61,7 +61,7 @@ import Testing
         #expect(edges.map(\.isOutside) == [true, false, false, false])
     }
 
-    @Test("a text that looks like a member is no member, and what isn't a record is counted")
+    @Test("JSON-like text inside a string isn't read as a member, and unreadable lines are counted")
     func hostile() throws {
         var record = RecordFixture(event: "close", sent: 3)
         record.rule = #"x\",\"bytes_sent\":999,\"event\":\"denied"#

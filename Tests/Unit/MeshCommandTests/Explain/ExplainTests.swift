@@ -34,7 +34,7 @@ import Testing
         start("web", mesh, serves: ExplainTests.port8080, accepts: ExplainTests.fromClient)
     }
 
-    @Test("allowed where both ends allow, each with its rule")
+    @Test("explain reports a call as allowed if both ends allow it, and names each end's rule")
     func allowed() throws {
         let mesh = FakeMesh()
         start("client", mesh, calls: #""default/api","default/web:8080""#)
@@ -82,7 +82,7 @@ import Testing
         }
     }
 
-    @Test("of a channel it says who may hear it, and which end decides")
+    @Test("explain reports who may receive a channel, and which end decides")
     func channels() throws {
         let mesh = FakeMesh()
         start("client", mesh, publishes: #""orders.*","news@web""#)
@@ -153,7 +153,7 @@ import Testing
             answer.exitCode == 1 && answer.text.contains("default/web (eeeeeeee) isn't"), "\(answer.text)")
     }
 
-    @Test("what lies outside is decided by egress alone")
+    @Test("explain decides an outside destination by the egress rules alone")
     func egress() throws {
         let mesh = FakeMesh()
         start("client", mesh, egress: #""example.com:443","192.0.2.7:53","2001:db8::1:443""#)
@@ -196,7 +196,7 @@ import Testing
     }
 
     @Test(
-        "what isn't a name or TO:PORT is wrong use",
+        "an invalid name or TO:PORT argument is a usage error",
         arguments: ["web", "web:0", "web:x", "a/b/c:1", "x.y.z.mesh:1"])
     func wrong(_ to: String) {
         let mesh = FakeMesh()

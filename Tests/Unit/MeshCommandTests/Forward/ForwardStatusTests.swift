@@ -19,7 +19,7 @@ import Testing
     }
 
     @Test(
-        "a port that can't be had is refused with its reason and what to do",
+        "a denied or unreachable port is refused with its reason and a fix",
         arguments: [
             (
                 #"{"session":{},"verdicts":[{"port":5432,"protocol":"tcp","verdict":"deny","#
@@ -42,7 +42,7 @@ import Testing
         #expect(failure.exitCode == (told.contains("deny") ? 3 : 1))
     }
 
-    @Test("one that is permitted isn't")
+    @Test("a permitted port causes no error")
     func permitted() throws {
         let told = #"{"session":{},"verdicts":[{"port":5432,"protocol":"tcp","verdict":"allow","rule":"x"}]}"#
         #expect(try failure(told) == nil)

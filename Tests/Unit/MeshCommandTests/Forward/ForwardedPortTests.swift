@@ -25,7 +25,7 @@ import Testing
     }
 
     @Test(
-        "what isn't one is refused with the form that is",
+        "an invalid port mapping is a usage error that lists the valid forms",
         arguments: [
             "", "db", "5432", "db:", ":5432", ":db:5432", "db:0", "db:70000", "0:db:5432", "70000:db:5432",
             "x:db:5432", "db:5432:15432", "example.com:80", "192.0.2.1:80", "1:2:3:db:5432",
@@ -53,7 +53,7 @@ import Testing
         #expect(failure?.what == "db:5432/udp is UDP" && failure?.fix == "only TCP ports can be forwarded")
     }
 
-    @Test("without a port of its own it gets the first free one; a taken one is refused with what to do")
+    @Test("without a local port the first free one is used, and an explicit port that is taken is refused")
     func opened() throws {
         let first = try OpenedPort(try ForwardedPort(parsing: "db:47311", namespace: "default"))
         defer { close(first.listener) }

@@ -14,7 +14,7 @@ struct NodeFileTests {
         return String(decoding: try FileContent.read(file, atMost: 9_999), as: UTF8.self)
     }
 
-    @Test("a new file has both lists, and says whose it is")
+    @Test("a new node config has listen and seeds, and a comment that names the command that wrote it")
     func new() throws {
         let text = try added(nil, listen: ["[::]:7400"], seeds: ["192.0.2.7:7400"])
         #expect(text.hasPrefix("# mesh invite"))
@@ -24,7 +24,7 @@ struct NodeFileTests {
             ))
     }
 
-    @Test("what is there stays, comments too, and entries are added once")
+    @Test("existing settings and comment lines are kept, and no entry is added twice")
     func old() throws {
         let text = """
             mesh: 1

@@ -35,7 +35,7 @@ struct VolumeCopiesTests {
             ], former: former, seen: seen, home: home, now: now)
     }
 
-    @Test("the one that a program uses is the newest, up to when its host was seen last")
+    @Test("the copy that a program is using counts as current until its host was last seen")
     func newest() {
         let running = copies([
             (hostStatus("a", usedAt: 90_000), true), (hostStatus("b", usedAt: 10, runs: true), true),
@@ -67,7 +67,7 @@ struct VolumeCopiesTests {
         }
     }
 
-    @Test("one of an unknown age is the oldest, and of several the former home's comes first")
+    @Test("a copy of unknown age ranks oldest, and the former home's copy wins a tie")
     func unknown() {
         let known = copies([(hostStatus("a", usedAt: nil), true), (hostStatus("b", usedAt: 3), true)])
         #expect(known.all.map(\.host) == ["b", "a"])
@@ -78,7 +78,7 @@ struct VolumeCopiesTests {
     }
 
     @Test(
-        "the age that is to be typed holds for some minutes, and no older copy is accepted",
+        "the suggested age is rounded up to stay valid for some minutes, and an older copy isn't accepted",
         arguments: [(0, "10m"), (300, "20m"), (5_399, "100m"), (5_400, "2h"), (172_800, "3d")])
     func ages(seconds: Int, typed: String) throws {
         let copies = VolumeCopies(

@@ -7,7 +7,7 @@ import Testing
 struct BlobRequestTests {
     private static let hash = String(repeating: "0a", count: 32)
 
-    @Test("what is asked is understood, from its beginning and from a part on")
+    @Test("a blob request is parsed, with or without a start offset")
     func round() throws {
         for start: UInt64 in [0, 4096] {
             let request = BlobRequest(hash: BlobRequestTests.hash, start: start)
@@ -18,7 +18,7 @@ struct BlobRequestTests {
     }
 
     @Test(
-        "all else is refused",
+        "a malformed, unknown or unsupported blob request is refused",
         arguments: [
             ("", BlobRequest.Refusal.malformed), ("GET /blobs/x", .malformed),
             ("GET /blobs/../names HTTP/1.1", .unknown), ("GET /blobs/\(hash)/ HTTP/1.1", .unknown),
@@ -31,7 +31,7 @@ struct BlobRequestTests {
         #expect(throws: refusal) { try BlobRequest(parsing: Array(text.utf8)) }
     }
 
-    @Test("an answer says whether there is something, and how long it is")
+    @Test("a blob response is parsed for its status and length, and a malformed one is rejected")
     func answers() {
         let answer = BlobAnswer(parsing: Array("HTTP/1.1 206 Partial Content\r\ncontent-length: 12".utf8))
         #expect(answer?.status == 206 && answer?.count == 12)

@@ -6,7 +6,7 @@ import Testing
 
 @Suite("The hash of images and executables")
 struct FileHashTests {
-    @Test("it equals libsodium's SHA-256", arguments: [0, 1, 55, 56, 64, 262_144, 600_001])
+    @Test("a file's hash equals libsodium's SHA-256", arguments: [0, 1, 55, 56, 64, 262_144, 600_001])
     func matchesLibsodium(count: Int) throws {
         let bytes = (0..<count).map { UInt8($0 % 251) }
         let file = URL.temporaryDirectory.appending(path: "mesh-hash-\(UUID())")

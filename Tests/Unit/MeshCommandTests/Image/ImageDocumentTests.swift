@@ -11,7 +11,7 @@ import Workloads
         ImageDocument.healthCheck(JSON(parsing: Array(text.utf8)) ?? .null)
     }
 
-    @Test("docker's health check is taken over with its times, and only tells")
+    @Test("an image's health check is imported with its timings, and doesn't restart the program")
     func healthChecks() throws {
         let shell = try #require(
             check(
@@ -27,7 +27,7 @@ import Workloads
     }
 
     @Test(
-        "what skopeo complains of is said with what to do",
+        "skopeo's errors are translated into messages with a fix",
         arguments: [
             ("reading manifest 1 in x: manifest unknown", "has no"),
             ("unauthorized: authentication required", "--login USER"),

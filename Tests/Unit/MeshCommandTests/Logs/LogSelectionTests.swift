@@ -18,7 +18,7 @@ struct LogSelectionTests {
         }
     }
 
-    @Test("a name, an instance, a project, a pattern and a file")
+    @Test("logs can be selected by name, instance, project, pattern or compose file")
     func arguments() throws {
         #expect(try names("web").patterns == ["shop/web"] && !names("web").isGroup && !names("web").isHere)
         #expect(try names("own").isHere && names("hosts").isHere)
@@ -80,7 +80,7 @@ struct LogSelectionTests {
             ])
     }
 
-    @Test("changed bytes in another host's query, report or lines end nothing")
+    @Test("mutated log queries, reports and lines from another host cause no crash")
     func mutations() {
         var random = SeededNumbers(state: 41)
         let query = HostQuery(

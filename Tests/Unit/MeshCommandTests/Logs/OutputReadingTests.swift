@@ -70,7 +70,7 @@ import Workloads
         #expect(json.map { $0["stream"].text } == ["stderr", "stdout", "stdout"])
     }
 
-    @Test("one who follows misses nothing where files are renamed, and says what was gone")
+    @Test("following a log misses nothing across rotations, and reports deleted files")
     func followed() throws {
         let directory = mesh.directory + "/state/logs/default/web/0"
         try write([entry(1, "one")])
@@ -95,7 +95,7 @@ import Workloads
         #expect(texts() == ["nine"] && reader.hasMissed)
     }
 
-    @Test("a workload without a log, and a slip of the pen, are told what to do")
+    @Test("a workload without a log and a misspelt name each get a suggested fix")
     func missing() throws {
         try write([entry(1, "one")])
         mesh.start("default/other")

@@ -69,7 +69,7 @@ private func framed(_ message: NodeMessage) -> [UInt8] {
         #expect(try mesh.answer("node", "stop") == CommandOutput(text: "no node was running\n"))
     }
 
-    @Test("reload waits for the node's word, past what else it says, and quotes a refusal")
+    @Test("node reload waits for the node's confirmation, skips other messages, and quotes a refusal")
     func reloads() throws {
         let mesh = FakeMesh()
         #expect(try mesh.answer("node", "reload").text == "no node is running\n")

@@ -48,7 +48,7 @@ import Workloads
         """
     private static let digest = String(repeating: "ab", count: 32)
 
-    @Test("a file with every key says what it says")
+    @Test("a policy file with every key compiles to the expected values")
     func everything() throws {
         let policy = try compile(PolicyCompilerTests.everything)
         #expect(policy.mode == .audit && policy.unmatched == .configs && policy.discovery == .internet)
@@ -79,7 +79,7 @@ import Workloads
         }
     }
 
-    @Test("a policy in words compiles to the same policy")
+    @Test("a printed policy compiles back to the same policy")
     func roundTrip() throws {
         let domain = try #require(TrustDomainID([UInt8](repeating: 1, count: 32)))
         let document = try compile(PolicyCompilerTests.everything)

@@ -157,7 +157,7 @@ private struct SignedSeries {
         #expect(try verdict(series).findings == ["1 unsigned"])
     }
 
-    @Test("who signed must be of the trust domain, or of one that the caller names")
+    @Test("a signer must belong to the trust domain, or to the one given by --bundle")
     func untrusted() throws {
         var other = SignedSeries(seed: 9)
         let (findings, _, _) = try verdict(.whole(), bundle: other.domain.bundle)
@@ -206,7 +206,7 @@ private struct SignedSeries {
         }
     }
 
-    @Test("without a trust bundle the signatures fit, and it is said that nobody is proved by them")
+    @Test("without a trust bundle verify passes, but says that it cannot verify the signer")
     func nobody() throws {
         let mesh = FakeMesh()
         _ = try mesh.write(RecordFixture.file(SignedSeries.whole().lines), to: RecordsVerifyTests.name)
@@ -214,7 +214,7 @@ private struct SignedSeries {
         #expect(answer.exitCode == 0 && answer.text.contains("cannot verify the signer"))
     }
 
-    @Test("a gap and signatures are no flows, and no garbage")
+    @Test("gap and signature lines count neither as flows nor as unreadable records")
     func asides() throws {
         let mesh = FakeMesh()
         var series = SignedSeries()

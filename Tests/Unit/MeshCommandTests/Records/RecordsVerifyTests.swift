@@ -73,7 +73,7 @@ import Testing
         return files + [[add(#"{"time":"2026-01-01T00:00:00.000Z","event":"cut","after":"\#(end)""#)]]
     }
 
-    @Test("what was dropped in due course is told from a line that was taken out, at the cut too")
+    @Test("verify tells normal rotation from a removed or changed line, even at the start of the oldest file")
     func bounded() throws {
         let files = RecordsVerifyTests.cut()
         func findings(_ first: [String]) throws -> [String] {

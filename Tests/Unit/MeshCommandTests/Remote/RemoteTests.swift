@@ -23,7 +23,7 @@ struct RemoteTests {
         #expect(!IgnoredFiles("*\n!src").has("src/main.c") && IgnoredFiles("*\n!src").has("other/main.c"))
     }
 
-    @Test("a path keeps its way from the project's directory, up to two levels above it")
+    @Test("a sent path stays relative to the project's directory, up to two levels above it")
     func places() {
         let project = SentProject(name: "shop", namespace: "shop", words: [], origin: "/srv/a/code/deploy")
         #expect(project.place(of: "/srv/a/code/deploy/conf/a") == "files/of/shop/conf/a")

@@ -32,7 +32,7 @@ import Testing
     }
 
     @Test(
-        "what isn't a UTC time is none",
+        "text that isn't an RFC 3339 UTC time doesn't parse",
         arguments: [
             "", "now", "2026-03-01", "2026-13-01T00:00:00Z", "2026-03-01T00:00:00+01:00",
             "2026-03-01 00:00:00Z",
@@ -83,7 +83,7 @@ import Testing
         #expect(JSON(parsing: Array(repeating: UInt8(ascii: "["), count: 1_000_000)) == nil)
     }
 
-    @Test("no damage ends the process")
+    @Test("mutated JSON never crashes the parser, and round-trips if it is accepted")
     func mutations() {
         var random = SplitMix(state: 3)
         let original = Array(FlowsTests.record("open", id: FlowsTests.id, time: "t").utf8)

@@ -111,7 +111,7 @@ import Workloads
             ])
     }
 
-    @Test("what is offered for a router with a login stays closed until a password is written")
+    @Test("the site suggested for a Traefik router with a login stays closed until a password is set")
     func guardedRouter() throws {
         let plan = try ComposeFiles.plan(
             """

@@ -17,7 +17,7 @@ import Testing
 
     private func line(_ record: RecordFixture) -> String { record.json + "\n" }
 
-    @Test("flows are told as they open, close and are denied, and minutes are not; only from now on")
+    @Test("tap prints new open, close and denied records, and skips per-minute records")
     func kinds() throws {
         let mesh = FakeMesh()
         let path = try mesh.write(line(RecordFixture()), to: TapTests.name)
@@ -87,7 +87,7 @@ import Testing
         #expect(updates.split(separator: "\n").count == 1 && updates.contains("cccc"))
     }
 
-    @Test("a name that nothing has is refused; one that runs without records is not")
+    @Test("tap refuses an unknown name, but accepts a running workload without records")
     func names() throws {
         let mesh = FakeMesh()
         #expect(throws: CommandError.self) { try TapTurn(workload: "web", paths: mesh.paths, json: false) }

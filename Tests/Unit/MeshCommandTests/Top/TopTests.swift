@@ -23,7 +23,7 @@ import Testing
 
         """
 
-    @Test("once: a row an instance, with rates since it began")
+    @Test("top --once prints a row for each instance, with rates since its start")
     func once() throws {
         let mesh = FakeMesh()
         mesh.start("default/web", ["/metrics": .init(200, TopTests.metrics)])

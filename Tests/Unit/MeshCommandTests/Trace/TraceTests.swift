@@ -42,7 +42,7 @@ import Testing
         #expect(json["agrees"].bool == true)
     }
 
-    @Test("what differs is said for both ends")
+    @Test("trace shows both ends' values where they disagree")
     func differing() throws {
         let mesh = FakeMesh()
         try write(
@@ -82,7 +82,7 @@ import Testing
         #expect(half.exitCode == 3 && half.text.contains("state: ended at the caller, open at the callee"))
     }
 
-    @Test("an id that isn't unique, or unknown, or none is refused")
+    @Test("an ambiguous, unknown or malformed flow id is refused")
     func ambiguous() throws {
         let mesh = FakeMesh()
         var other = RecordFixture()

@@ -101,7 +101,7 @@ import Workloads
         #expect(throws: CommandError.self) { try mesh.answer("trust", "policy-key", "--root", otherRoot) }
     }
 
-    @Test("no domain, no key and a key that others can read are said")
+    @Test("a missing domain, a missing key and a key that others can read are errors")
     func refused() throws {
         let mesh = FakeMesh()
         #expect(throws: CommandError.self) { try mesh.answer("trust", "policy-key") }

@@ -74,7 +74,9 @@ import Workloads
         #expect(try mesh.answer("why", "web").text.split(separator: "\n").count == 2)
     }
 
-    @Test("a callee's refusals are found in its callers' records, and a settled one isn't told as tried")
+    @Test(
+        "why finds a callee's refusals in its callers' records, and tells real attempts from predicted refusals"
+    )
     func callee() throws {
         let mesh = FakeMesh()
         mesh.start("default/web")
@@ -111,7 +113,7 @@ import Workloads
         #expect(advice().hasPrefix("no egress rule can allow it"))
     }
 
-    @Test("nothing refused is no error; a name that nothing has had is, with a suggestion")
+    @Test("why succeeds if nothing was refused, and fails with a suggestion for an unknown name")
     func none() throws {
         let mesh = FakeMesh()
         #expect(try mesh.answer("why").text == "No refused connections recorded.\n")

@@ -8,7 +8,9 @@ struct ByteStringTests {
     /// Around the lengths at which the form changes.
     private static let lengths = Array(0...17) + [254, 255, 256, 257, 5_000]
 
-    @Test("in every form they hold their bytes, and equal strings hash alike", arguments: lengths)
+    @Test(
+        "a byte string keeps its bytes in every representation, and equal strings hash alike",
+        arguments: lengths)
     func forms(length: Int) {
         var numbers = SeededNumbers(state: UInt64(length))
         let bytes = numbers.bytes(length)
@@ -26,7 +28,7 @@ struct ByteStringTests {
         #expect(whole.bytes == bytes && copy != whole && whole < copy)
     }
 
-    @Test("they compare as their bytes do")
+    @Test("byte strings compare lexicographically")
     func order() {
         var numbers = SeededNumbers(state: 1)
         let arrays: [[UInt8]] = (0..<200).map { _ in

@@ -3,7 +3,7 @@ import Testing
 
 @testable import ReplicatedState
 
-@Suite("Places")
+@Suite("Geospatial commands")
 struct GeoTests {
     private let state = TestState()
 
@@ -13,7 +13,7 @@ struct GeoTests {
         return client
     }
 
-    @Test("places are kept as scores, and told again")
+    @Test("locations are stored as scores, and read back as positions, distances and geohashes")
     func places() {
         let client = sicily()
         #expect(state.call("zscore s Palermo", client) == "$16 3479099956230698")
@@ -46,7 +46,7 @@ struct GeoTests {
         #expect(state.call("geosearch s bybox 1 1 m asc", client).contains("exactly one of FROMMEMBER"))
     }
 
-    @Test("what squares a search looks at hold everything near, across the date line and at the poles too")
+    @Test("a search's geohash ranges cover every nearby point, also across the date line and near the poles")
     func squares() {
         var numbers = SeededNumbers(state: 5)
         func random(_ most: Double) -> Double { (Double(numbers.below(2_000_001)) / 1_000_000 - 1) * most }
@@ -75,7 +75,7 @@ struct GeoTests {
         longitude > 180 ? longitude - 360 : longitude < -180 ? longitude + 360 : longitude
     }
 
-    @Test("members at the ends of the world are found, and those whose score is no place are told somewhere")
+    @Test("members at the coordinate limits are found, and an invalid score still gives a position")
     func ends() {
         let client = state.open()
         state.call("geoadd s 180 0 east -180 0 west 0 85.05112878 north 0 -85.05112878 south", client)

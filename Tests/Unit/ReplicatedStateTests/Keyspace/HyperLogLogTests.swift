@@ -52,7 +52,7 @@ struct HyperLogLogTests {
         Int(state.call(call, client).dropFirst()) ?? -1
     }
 
-    @Test("a string that is none is refused, and so is one whose registers can't be")
+    @Test("a string that isn't a HyperLogLog, or has corrupt registers, is refused")
     func corrupted() {
         let client = state.open()
         state.call("set k text", client)
@@ -78,7 +78,7 @@ struct HyperLogLogTests {
         #expect(state.value("k")?.string == ByteString(Self.header(1) + [0x76, 0x73, 0x80, 0x45]))
     }
 
-    @Test("what was added before a fault was met stays")
+    @Test("elements that PFADD added before it met corruption are kept")
     func partlyAdded() {
         let client = state.open()
         // Registers up to 12,799 only: "a" has its own among them, "0123456789abcdef!" has not.

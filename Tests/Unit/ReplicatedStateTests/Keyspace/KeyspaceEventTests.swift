@@ -45,7 +45,7 @@ struct KeyspaceEventTests {
     }
 
     @Test(
-        "classes are read as Redis reads them, and told in its order",
+        "event classes are parsed as in Redis, and printed in Redis's order",
         arguments: [
             ("", ""), ("gKE", "gKE"), ("EKg", "gKE"), ("$lshzxeKE", "$lshzxeKE"), ("KA", "AK"),
             ("EAm", "AEm"),
@@ -55,7 +55,7 @@ struct KeyspaceEventTests {
         #expect(KeyEventClasses(ByteString(given))?.text == ByteString(told))
     }
 
-    @Test("CONFIG takes and tells them, and refuses another letter")
+    @Test("CONFIG sets and gets notify-keyspace-events, and refuses an unknown class")
     func configuration() {
         let state = TestState()
         let client = state.open()
@@ -149,7 +149,7 @@ struct KeyspaceEventTests {
         #expect(silent.events(of: "set a 1", "del a").isEmpty)
     }
 
-    @Test("misses are told to those who ask for them alone")
+    @Test("keymiss events are published only if their class is enabled")
     func misses() {
         let reads = ["get a", "exists a", "type a", "ttl a", "hget a f", "object encoding a", "getset a 1"]
         let listening = Listening("Em")
@@ -158,7 +158,7 @@ struct KeyspaceEventTests {
         #expect(Listening("EAn").events(of: "get a").isEmpty)
     }
 
-    @Test("a key that ends is told once, be it met or not")
+    @Test("an expired key produces one event, whether it expires on access or in the background")
     func expiry() {
         let met = Listening("Ex")
         met.state.call("set a 1 px 10", met.writer)
@@ -175,7 +175,7 @@ struct KeyspaceEventTests {
         #expect(unmet.heard().isEmpty)
     }
 
-    @Test("who waits takes its element with an event, after the one that brought it")
+    @Test("a blocked client's pop event follows the push event that woke it")
     func waiting() {
         let listening = Listening("EA")
         let waiting = listening.state.open()
@@ -200,7 +200,7 @@ struct KeyspaceEventTests {
         #expect(listening.heard() == ["set a", "set b"])
     }
 
-    @Test("what other replicas change is told as what makes such a change, alike ones once")
+    @Test("other replicas' changes produce the matching commands' events, with repeats merged")
     func applied() {
         let listening = Listening("EAn")
         listening.state.apply([
@@ -228,7 +228,7 @@ struct KeyspaceEventTests {
             ])
     }
 
-    @Test("so many events of one command are published, and no more", arguments: [0, 1])
+    @Test("the number of events from one command is limited", arguments: [0, 1])
     func limit(more: Int) {
         var keyspace = Keyspace(seed: 1)
         keyspace.settings.events = [.keyevent, .generic]

@@ -49,7 +49,7 @@ struct KeyspaceMutationTests {
         }
     }
 
-    @Test("a key whose time has come is as none, though it still stands there", arguments: 0..<20)
+    @Test("an expired key that isn't deleted yet behaves like a missing key", arguments: 0..<20)
     func lateExpiry(seed: UInt64) {
         var configuration = StateConfiguration()
         configuration.allowsDebug = true
@@ -94,7 +94,7 @@ struct KeyspaceMutationTests {
 
     private let wrongType = "WRONGTYPE Operation against a key holding the wrong kind of value"
 
-    @Test("a zero below zero is a zero in a small sorted set, and itself in a large one")
+    @Test("a score of -0 becomes 0 in a small sorted set, and stays -0 in a large one")
     func negativeZero() {
         let state = TestState()
         let client = state.open()

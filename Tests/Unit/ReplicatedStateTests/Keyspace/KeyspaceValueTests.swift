@@ -85,7 +85,9 @@ struct KeyspaceValueTests {
         #expect(walked == model.map(\.1))
     }
 
-    @Test("a ring of many pages does so too, and a copy of it stays as it was", arguments: 0..<3)
+    @Test(
+        "a ring of many pages behaves like an array, and its copies are unaffected by changes",
+        arguments: 0..<3)
     func pages(seed: UInt64) {
         var numbers = SeededNumbers(state: seed)
         var (ring, model) = (Ring(), [ByteString]())

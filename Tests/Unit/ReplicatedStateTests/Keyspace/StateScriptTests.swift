@@ -81,7 +81,7 @@ struct StateScriptTests {
         #expect(eval("#!lua\nget k", state, client, "eval_ro") == refusal)
     }
 
-    @Test("without memory a script may read, and goes on with what it has begun")
+    @Test("out of memory, a script may read, and may continue once it has written")
     func memory() {
         let (state, client) = state()
         state.call("set k v", client)

@@ -44,7 +44,7 @@ struct StateServerMemoryTests {
     }
 
     @Test(
-        "who speaks HTTP is disconnected, and what follows isn't run",
+        "a client that sends HTTP is disconnected, and its remaining input isn't run",
         arguments: ["POST / HTTP/1.1\r\n", "GET / HTTP/1.1\r\nHost: state.mesh\r\n", "host: x\r\n"])
     func crossProtocol(head: String) {
         let state = TestState()

@@ -19,7 +19,7 @@ struct StateServerTests {
         #expect(state.call("lrange l 0 -1", third) == "*1 $1 2")
     }
 
-    @Test("what there is not is told so in Redis's words, or truthfully as empty")
+    @Test("commands for absent features give Redis's errors or accurate empty replies")
     func absent() {
         let state = TestState()
         let client = state.open()
@@ -69,7 +69,7 @@ struct StateServerTests {
         #expect(state.call("client reply on", client) == "+OK")
     }
 
-    @Test("who waited long enough is told so, and goes on with what it sent meanwhile")
+    @Test("a blocked client times out, and then its pipelined commands run")
     func timeout() {
         let state = TestState()
         let client = state.open()
@@ -81,7 +81,7 @@ struct StateServerTests {
         #expect(state.take(client) == "*-1 +PONG")
     }
 
-    @Test("what a replica pushed wakes who waits, and disturbs who watches")
+    @Test("another replica's changes wake blocked clients, and abort transactions that watch the key")
     func applied() {
         let state = TestState()
         let first = state.open()
@@ -139,7 +139,7 @@ struct StateServerTests {
         #expect(state.call("publish c hi", third) == ":1")
     }
 
-    @Test("who wants no replies hears of its subscriptions, and what comes on them")
+    @Test("with CLIENT REPLY OFF a client still gets subscription confirmations and messages")
     func silentSubscriber() {
         let state = TestState()
         let silent = state.open()
@@ -174,7 +174,7 @@ struct StateServerTests {
         #expect(state.call("config set maxmemory 1000", client) == "+OK")
     }
 
-    @Test("one who asks for much and reads nothing has to wait with the rest of what it asked")
+    @Test("a client that doesn't read its replies has its remaining requests held back")
     func backpressure() {
         let state = TestState()
         let client = state.open()

@@ -73,7 +73,7 @@ struct StreamTests {
             state.call("xtrim s maxlen 1 minid 1", client).hasPrefix("-ERR syntax error, MAXLEN and MINID"))
     }
 
-    @Test("who waits for entries gets those that come after what was asked for")
+    @Test("a blocked XREAD gets only entries after the requested id")
     func waiting() {
         let state = TestState()
         let first = state.open()

@@ -15,7 +15,7 @@ struct TrackingTests {
         return client
     }
 
-    @Test("who has read a key is told once when it changes, whatever changed it")
+    @Test("a client that has read a key gets one invalidation, whatever changes the key")
     func changes() {
         let reader = reader()
         let writer = state.open()
@@ -122,7 +122,7 @@ struct TrackingTests {
         #expect(state.call("client tracking on redirect 999", client).contains("does not exist"))
     }
 
-    @Test("what can't be together is refused in Redis's words")
+    @Test("incompatible tracking options are refused with Redis's messages")
     func refusals() {
         let client = state.open()
         for (options, words) in [

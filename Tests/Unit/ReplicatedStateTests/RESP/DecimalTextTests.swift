@@ -40,7 +40,7 @@ struct DecimalTextTests {
     }
 
     @Test(
-        "what is no integer is none",
+        "non-canonical and out-of-range text doesn't parse as an integer",
         arguments: [
             "", "-", "-0", "01", "+1", " 1", "1 ", "9223372036854775808", "-9223372036854775809", "1.0",
             "0x1",
@@ -63,7 +63,7 @@ struct DecimalTextTests {
         }
     }
 
-    @Test("a sum of long doubles is written with what it needs")
+    @Test("a sum of long doubles is printed without needless digits")
     func sums() {
         for (a, b, sum) in [
             ("10.50", "0.1", "10.6"), ("5.0e3", "2.0e2", "5200"), ("0", "-1.5", "-1.5"), ("1", "1", "2"),

@@ -94,7 +94,7 @@ struct RequestParserTests {
         #expect(Self.read([Array("*1\r\n$".utf8) + line]).1 == "too big bulk count string")
     }
 
-    @Test("one who hasn't said who it is may only send what that takes")
+    @Test("an unauthenticated client may send only small requests")
     func unauthenticated() {
         for (text, error) in [
             ("*11\r\n", "unauthenticated multibulk length"),

@@ -3,7 +3,7 @@ import Testing
 
 @testable import ReplicatedState
 
-@Suite("The time by which a group's keys end")
+@Suite("The group clock for key expiry")
 struct GroupClockTests {
     private func now(_ monotonic: UInt64, _ wall: Int64) -> Now {
         Now(
@@ -20,7 +20,7 @@ struct GroupClockTests {
         #expect(clock.now(now(12, 3_202)).wall == WallTime(seconds: 1_402))
     }
 
-    @Test("clocks that are nearly the same are passed over")
+    @Test("a small difference from the leader's clock is ignored")
     func nearly() {
         var clock = GroupClock()
         clock.hear(WallTime(seconds: 1_003), at: now(10, 1_000))

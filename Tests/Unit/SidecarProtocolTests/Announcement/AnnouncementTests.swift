@@ -73,7 +73,7 @@ import Testing
         }
     }
 
-    @Test("only its own certificate, of its own key and topic, makes it believed")
+    @Test("an announcement verifies only with its own certificate, key and topic")
     func certificates() throws {
         let bytes = try announcement().signed(by: keys)
         #expect(throws: AnnouncementError.wrongCertificate) {

@@ -95,7 +95,7 @@ import Testing
     }
 
     @Test(
-        "to the own host, a link, a cloud's metadata or a foreign address nobody is called back; it is counted",
+        "a callback to a loopback, link-local, metadata or foreign address is refused and counted",
         arguments: [
             0x7F00_0001, 0xA9FE_0101, 0xA9FE_A9FE, 0xA83F_8110, 0xE000_0001, 0xC612_0001, 0, 0xC0A8_0102,
             0xCB00_7106,
@@ -113,7 +113,7 @@ import Testing
         #expect(core.refusedCalls == 2)
     }
 
-    @Test("who isn't accepted, asks for another, or comes at another time is refused")
+    @Test("a call request from an unaccepted caller, for another callee, or with a stale time is refused")
     func refuses() throws {
         var core = try callee()
         #expect(ask(&core, try sealed(request(), by: "stranger")).isEmpty)
@@ -200,7 +200,7 @@ import Testing
         #expect(feed(&table, .message(client, .call(next))).count == 2)
     }
 
-    @Test("relays stand among an announcement's endpoints, and are told apart by who knows of them")
+    @Test("an announcement lists relays among its endpoints, and marks them as relays")
     func relays() throws {
         let relay = Endpoint(IPAddress(v4: 0xCB00_7101), 7400)
         var announcement = Announcement(

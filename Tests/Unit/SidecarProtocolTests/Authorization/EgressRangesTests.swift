@@ -100,7 +100,7 @@ import Testing
     }
 
     @Test(
-        "what a refusal says of the lines that there are",
+        "an egress denial explains why the existing rules don't cover the address",
         arguments: [
             ("93.184.216.34", ["lan"], "no rule in egress"),
             ("10.1.2.3", ["public"], "no rule in egress: public leaves private addresses out"),

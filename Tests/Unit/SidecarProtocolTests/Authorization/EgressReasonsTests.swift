@@ -6,7 +6,7 @@ import Workloads
 
 @Suite struct EgressReasonsTests {
     @Test(
-        "a line that can never have an effect says why, and what would",
+        "an egress rule that can never have an effect gets a reason and a fix",
         arguments: [
             ("localhost:5432", "is the workload itself"), ("127.0.0.1:5432", "is the workload itself"),
             ("127.9.9.9:1", "is the workload itself"), ("db.localhost:1", "is the workload itself"),
@@ -22,7 +22,7 @@ import Workloads
     }
 
     @Test(
-        "others have nothing to tell, private and link-local addresses that are listed themselves included",
+        "a usable egress rule gets no warning, even for a private or link-local address",
         arguments: [
             "example.com:443", "10.1.2.3:5432", "169.254.169.254:80", "93.184.216.34:1", "local.host:1",
         ])

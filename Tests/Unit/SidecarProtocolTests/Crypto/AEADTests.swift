@@ -65,7 +65,7 @@ import Testing
                 == "cea7403d4d606b6e074ec5d3baf39d18d0d1c8a799996bf0265b98b5d48ab919")
     }
 
-    @Test("keys for other labels are others, and none is the key that they come from")
+    @Test("keys derived with different labels differ from each other and from their parent key")
     func derivedKeys() {
         let cipher = ChaChaPoly(key: Self.key())
         let keys = [[], [1], [2]].map { cipher.derivedKey($0).withUnsafeBytes { Array($0) } }

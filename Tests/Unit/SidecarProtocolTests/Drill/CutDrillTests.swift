@@ -85,7 +85,7 @@ struct CutDrillTests {
         #expect(again == .open(1))
     }
 
-    @Test("as many samples as the limit, and no more; none is one")
+    @Test("the sample count is clamped between 1 and the limit")
     func limits() {
         let most = Limits.drillSamplesMaximum
         #expect(CutDrill(samples: most, at: now).wanted == most)

@@ -19,13 +19,13 @@ struct CertificateLifetimeTests {
 
     private func at(_ seconds: UInt64) -> WallTime { Self.start + .seconds(seconds) }
 
-    @Test("it begins at the issue, whatever not-before was set back by")
+    @Test("a certificate's lifetime starts at its issue, regardless of a backdated not-before")
     func begin() throws {
         #expect(try life(seconds: 3600).begin == Self.start)
         #expect(try life(seconds: 2).begin == Self.start)
     }
 
-    @Test("it is half over at its half, and an alarm at 66 %, not before")
+    @Test("a certificate's midpoint is at 50% of its lifetime, and its alarm starts at 66%")
     func shares() throws {
         let life = try life(seconds: 1000)
         #expect(life.half == at(500))
@@ -35,7 +35,7 @@ struct CertificateLifetimeTests {
         #expect(life.percentUsed(at: Self.start - .seconds(10)) == 0)
     }
 
-    @Test("the chain's end is its end, where that comes first")
+    @Test("a certificate's lifetime ends with its chain's if that is earlier")
     func chainEnd() throws {
         #expect(try life(seconds: 1000, end: 100).half == at(50))
         #expect(try life(seconds: 1000, end: 5000).end == at(1000))

@@ -59,7 +59,7 @@ struct IssuerPolicyTests {
         #expect(verified.identity.description == "spiffe://local-00c0ffee/ns/default/w/web")
     }
 
-    @Test("a workload that has no name of its own, or doesn't serve, may not announce itself")
+    @Test("an unnamed or non-serving workload gets a certificate without topics")
     func withholdsTopics() throws {
         var policy = IssuerPolicy(ownUserID: own, isSystem: false)
         for (seed, request) in [
@@ -124,7 +124,7 @@ struct IssuerPolicyTests {
         #expect(!isIssued(ask(&policy, try request("cron", seed: 6, serves: false), process: 6)))
     }
 
-    @Test("one that joined keeps nobody out: the server starts again beside it")
+    @Test("an instance started with --join doesn't block a restart of the original configuration")
     func joinedKeepsNobodyOut() throws {
         var policy = IssuerPolicy(ownUserID: own, isSystem: false)
         #expect(isIssued(ask(&policy, try request(seed: 1, configuration: 1), process: 1)))
@@ -182,7 +182,7 @@ struct IssuerPolicyTests {
         #expect(!isIssued(ask(&policy, try request("db", seed: 1))))
     }
 
-    @Test("another user gets nothing, root neither", arguments: [0, 1001] as [UInt32])
+    @Test("a user's issuer refuses all other users, including root", arguments: [0, 1001] as [UInt32])
     func otherUser(userID: UInt32) throws {
         var policy = IssuerPolicy(ownUserID: own, isSystem: false)
         #expect(!isIssued(ask(&policy, try request(), userID: userID)))
@@ -307,7 +307,7 @@ struct IssuerPolicyTests {
         #expect(try attested(said, said, userID: 0)?.attested == .own)
     }
 
-    @Test("a node of all users gives root any name, and others what its file says")
+    @Test("a system-wide issuer gives root any name, and other users only the names in its users file")
     func sharedNode() throws {
         var policy = IssuerPolicy(ownUserID: 990, isSystem: true)
         #expect(!isIssued(ask(&policy, try request(), userID: 1001)))

@@ -66,7 +66,7 @@ struct SavedRightsTests {
 @Suite("The interpreter that a script names")
 struct ScriptInterpreterTests {
     @Test(
-        "is read as the kernel reads it",
+        "a shebang line is parsed as the kernel parses it",
         arguments: [
             ("#!/bin/sh\necho", "/bin/sh", nil),
             ("#! /usr/bin/env python3 -u \nx", "/usr/bin/env", "python3 -u"),
@@ -78,11 +78,11 @@ struct ScriptInterpreterTests {
     }
 
     @Test(
-        "isn't there in a program, an empty line or none",
+        "a binary, an empty shebang and a file without one have no interpreter",
         arguments: ["", "#", "#!", "#!\n", "#!  \n/x", "\u{7f}ELF", "echo #!/bin/sh"])
     func none(head: String) { #expect(ScriptInterpreter.named(in: Array(head.utf8)) == nil) }
 
-    @Test("may have a path of so many bytes, and not one more")
+    @Test("the length of an interpreter's path is limited")
     func limit() {
         let longest = String(repeating: "a", count: Limits.interpreterPathBytesMaximum)
         #expect(ScriptInterpreter(path: longest, digest: nil) != nil)
@@ -91,7 +91,7 @@ struct ScriptInterpreterTests {
         #expect(ScriptInterpreter(path: "/bin/sh", digest: [1]) == nil)
     }
 
-    @Test("is in the certificate, which the first version could read without it")
+    @Test("the interpreter round-trips in a certificate, and an overlong path is refused")
     func certificate() throws {
         let fixture = try TrustFixture()
         var contents = try fixture.leafContents()

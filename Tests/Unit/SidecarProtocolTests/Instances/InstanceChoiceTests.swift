@@ -47,7 +47,7 @@ import Testing
     }
 
     @Test(
-        "of three instances a ten times slower one gets less than a hundredth, and its share once it is quick again"
+        "an instance that is ten times slower gets under 1% of flows, and regains its share when it recovers"
     )
     func slow() {
         var servers = Servers([10, 10, 100])
@@ -87,7 +87,7 @@ import Testing
         #expect(counts[0] > 500, "\(counts)")
     }
 
-    @Test("one that fails is left out for a growing pause, tried by one flow, and comes back")
+    @Test("a failing instance is excluded for a growing pause, probed with one flow, and then restored")
     func fails() {
         var servers = Servers([1, 1, 1])
         let flow = FlowHandle(number: 1_000_000)
@@ -112,7 +112,7 @@ import Testing
         #expect(!isLeftOut() && servers.all[0].experience.pause == nil)
     }
 
-    @Test("never more than half are left out", arguments: 1...8)
+    @Test("at most half of the instances are excluded as failing", arguments: 1...8)
     func half(count: Int) {
         var servers = Servers([UInt64](repeating: 1, count: count))
         for index in servers.all.indices {

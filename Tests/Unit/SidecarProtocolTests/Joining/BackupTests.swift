@@ -25,7 +25,7 @@ struct BackupTests {
         #expect(opened([bodies[0]], by: other) == [nil])
     }
 
-    @Test("a piece has a megabyte at most, and a file of another kind is none")
+    @Test("a backup piece is limited to a megabyte, and a foreign file header is rejected")
     func limits() {
         #expect(PassphraseSeal.length([0, 0x10, 0, 16]) == PassphraseSeal.pieceBytesMaximum + 16)
         #expect(PassphraseSeal.length([0, 0x10, 0, 17]) == nil && PassphraseSeal.length([0, 1]) == nil)

@@ -24,7 +24,7 @@ struct HostRegisterTests {
         return register
     }
 
-    @Test("one host comes by an invitation, may run what it names, and may ask again")
+    @Test("a join token admits one host with the token's names, and the host may repeat its request")
     func once() throws {
         var register = try invited()
         let host = try register.admit(request(), by: proof, besides: "a", at: later(.seconds(599)))
@@ -42,7 +42,7 @@ struct HostRegisterTests {
         #expect(certificate.isSigned(by: fixture.rootKeys.publicKey))
     }
 
-    @Test("who was invited to run everything may operate the domain, and nobody else")
+    @Test("only a host that was invited to run everything may operate the domain")
     func operators() throws {
         var register = HostRegister()
         let names = ["b": [IdentityPattern.everything], "c": [pattern]]
@@ -81,7 +81,7 @@ struct HostRegisterTests {
         #expect(register.hosts.map(\.name) == ["b", "c"])
     }
 
-    @Test("nobody comes without one, nor after its time, nor twice with one key")
+    @Test("a join is refused with an unknown or expired token, or with a key that has already joined")
     func refused() throws {
         var register = try invited()
         #expect(throws: JoinRefusal.unknown) {
@@ -102,7 +102,7 @@ struct HostRegisterTests {
         }
     }
 
-    @Test("an issuer is renewed for who was let in, until it is removed")
+    @Test("a registered host's issuer can be renewed until the host is removed")
     func renewal() throws {
         var register = try invited()
         let host = try register.admit(request(), by: proof, besides: "a", at: start)
@@ -113,7 +113,7 @@ struct HostRegisterTests {
         #expect(throws: JoinRefusal.unregistered("b")) { try register.host(of: request()) }
     }
 
-    @Test("a life longer than ten minutes is cut, and at most so many invitations are open")
+    @Test("a token's lifetime is capped at ten minutes, and the number of open tokens is limited")
     func limits() throws {
         var register = HostRegister()
         for number in 0..<Limits.invitationsMaximum {
@@ -130,7 +130,7 @@ struct HostRegisterTests {
         }
     }
 
-    @Test("hosts of one name get names of their own, and a domain has so many")
+    @Test("hosts with the same name get unique suffixes, and the number of hosts is limited")
     func names() throws {
         var register = HostRegister()
         func join(_ name: String, _ key: UInt8) throws -> String {
@@ -153,7 +153,7 @@ struct HostRegisterTests {
         }
     }
 
-    @Test("it is read back from the disk, without its invitations")
+    @Test("the register's hosts round-trip through its encoding")
     func saved() throws {
         var register = try invited()
         _ = try register.admit(request(), by: proof, besides: "a", at: start)
@@ -198,7 +198,7 @@ struct HostRegisterTests {
         }
     }
 
-    @Test("after another boot the wall's clock tells, and one that was set back makes no code good again")
+    @Test("after a reboot a token expires by the wall clock, and a clock set back doesn't revive it")
     func boots() throws {
         func admits(_ wall: MonotonicTime.Duration, after: Bool = true) throws -> Bool {
             let wall = after ? start.wall + wall : start.wall - wall
@@ -211,7 +211,7 @@ struct HostRegisterTests {
         #expect(try !admits(.seconds(1), after: false))
     }
 
-    @Test("codes can be taken back, and one by which a removed host came is good for nobody")
+    @Test("join tokens can be cancelled, and removing a host invalidates the token that it used")
     func takenBack() throws {
         var register = try invited()
         register.endInvitations(at: start.monotonic)

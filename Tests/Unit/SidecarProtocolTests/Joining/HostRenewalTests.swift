@@ -29,7 +29,7 @@ struct HostRenewalTests {
     }
 
     @Test(
-        "it keeps its name at any manager, and its rights unless the token names others",
+        "a renewed host keeps its name at any manager, and its rights unless the token names others",
         arguments: [true, false])
     func renewed(isRegistered: Bool) throws {
         for names in [[], [IdentityPattern.everything]] {

@@ -16,7 +16,7 @@ struct JoinSessionTests {
     }
 
     @Test(
-        "who knows the code is let in, and what both say passes in pieces of any size",
+        "a host with the token's secret establishes a session, and messages pass in chunks of any size",
         arguments: [1, 7, 9_999])
     func succeeds(chunk: Int) throws {
         var (guest, host) = try pair()
@@ -43,7 +43,7 @@ struct JoinSessionTests {
         }
     }
 
-    @Test("who doesn't know it gets no answer, and nobody else can give one")
+    @Test("a host without the token's secret gets no answer, and can't forge one")
     func outsiders() throws {
         let other = try #require(InvitationSecret([UInt8](repeating: 1, count: 16)))
         var (guest, host) = try pair(other)
@@ -59,7 +59,8 @@ struct JoinSessionTests {
         #expect(!honest.isEstablished)
     }
 
-    @Test("a changed bit anywhere ends it", arguments: [0, 4, 8, 41, 56, 90, 119])
+    @Test(
+        "a flipped bit in the first flight fails the join handshake", arguments: [0, 4, 8, 41, 56, 90, 119])
     func changed(at index: Int) throws {
         var (guest, host) = try pair()
         var flight = guest.takeOutput()

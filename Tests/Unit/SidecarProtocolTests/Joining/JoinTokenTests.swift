@@ -4,7 +4,7 @@ import Testing
 @testable import Identity
 @testable import SidecarProtocol
 
-@Suite("An invitation's code")
+@Suite("Join tokens")
 struct JoinTokenTests {
     static let secret = InvitationSecret((0..<16).map { $0 * 7 + 1 })!
     private static let lan = JoinToken.Address.endpoint(Endpoint(IPAddress(v4: 0xC000_0207), 7400))
@@ -76,7 +76,7 @@ struct JoinTokenTests {
         }
     }
 
-    @Test("what is missing, too much, foreign or nothing is said")
+    @Test("empty, truncated, overlong and foreign input each get a specific error")
     func otherwise() throws {
         let text = try Self.code().text
         #expect(error(of: "") == .empty)

@@ -70,7 +70,7 @@ import Testing
         #expect(!freshness.isFresh(at: later.monotonic))
     }
 
-    @Test("what rests on a key ends when the policy no longer names it")
+    @Test("a key's beacons stop counting when the policy no longer names the key")
     mutating func keysChange() throws {
         #expect(try freshness.take(beacon(start.wall), for: document, at: start))
         freshness.keep(only: [keys.publicKey])

@@ -90,7 +90,7 @@ import Workloads
         #expect(throws: PolicyError.self) { try fixture.sign(document) }
     }
 
-    @Test("what isn't signed as the domain wants it is refused, each with its reason")
+    @Test("a policy with a wrong signature, domain or certificate is refused with a specific reason")
     func refusals() throws {
         let bundle = fixture.trust.bundle
         let document = fixture.document()

@@ -101,7 +101,7 @@ import Testing
         #expect(asker.read(.success(read.signed), as: head, bundle: bundle, at: start.monotonic).isEmpty)
     }
 
-    @Test("one that can't be read is refused, and isn't asked for again")
+    @Test("an unreadable policy is refused, and isn't requested again")
     func readAsideInVain() throws {
         let policy = try fixture.large()
         var giver = exchange(holding: policy)
@@ -150,7 +150,7 @@ import Testing
         #expect(asker.judgeEarlyBeacon(at: start).isEmpty)
     }
 
-    @Test("who sends another policy than the head says loses its turn, and the next is asked")
+    @Test("a peer that sends a policy other than the announced one is skipped for the next peer")
     func wrongHead() throws {
         let first = try fixture.sign(fixture.document(epoch: 1))
         let second = try fixture.sign(fixture.document(epoch: 2))
@@ -181,7 +181,7 @@ import Testing
         #expect(asker.heard(forged.head, from: 1, at: start.monotonic).isEmpty)
     }
 
-    @Test("who doesn't answer within two seconds loses its turn to the next")
+    @Test("a peer that doesn't answer within two seconds is skipped for the next peer")
     func silence() throws {
         let policy = try fixture.large()
         var asker = exchange()
@@ -200,7 +200,7 @@ import Testing
         #expect(messages(asker.heard(policy.head, from: 1, at: at(4).monotonic)).count == 1)
     }
 
-    @Test("who answers by drops is cut off after twenty seconds")
+    @Test("a fetch from a peer that trickles bytes is abandoned after twenty seconds")
     func drops() throws {
         let policy = try fixture.large()
         var asker = exchange()

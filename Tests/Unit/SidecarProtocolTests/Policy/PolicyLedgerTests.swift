@@ -180,7 +180,7 @@ import Testing
         #expect(next.document.settles.allSatisfy { $0.epoch < next.document.epoch })
     }
 
-    @Test("what an earlier release signs next takes the place of what it knew, and of nothing else")
+    @Test("a policy signed by an earlier release replaces only the entries that it knew")
     func signedByEarlierRelease() throws {
         var hosts = try signers(2)
         _ = try hosts[0].sign(trust, at: TrustFixture.now) { $0.locks = [Self.lock("a"), Self.lock("b")] }

@@ -53,7 +53,7 @@ import Testing
         #expect(store.head.epoch == 1)
     }
 
-    @Test("only updates are wanted")
+    @Test("the store wants only policy heads that are newer or conflict with its own")
     mutating func wants() throws {
         func head(_ epoch: UInt64) -> PolicyHead {
             PolicyHead(epoch: epoch, hash: [UInt8](repeating: 1, count: 32))!

@@ -36,7 +36,7 @@ import Workloads
             configuration: configuration, standing: (now.wall + .seconds(600), policy.head), policy: policy)
     }
 
-    @Test("a word of the port relay's command is read as it is written, and anything else is none")
+    @Test("a port relay's target round-trips through its text, and malformed text is rejected")
     func words() throws {
         for word in ["10001=vault.shop.mesh:8080", "10002/udp=vault.shop.mesh:53"] {
             #expect(PortTarget(word)?.word == word)
@@ -122,7 +122,7 @@ import Workloads
     }
 
     @Test(
-        "the callee takes what its port relay passes on for a call from outside, and other calls for what they are"
+        "a callee treats calls through its port relay as outside calls, and other calls as usual"
     )
     func callee() {
         var own = WorkloadConfiguration(workload: vault)

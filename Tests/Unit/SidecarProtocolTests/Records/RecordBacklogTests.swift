@@ -45,7 +45,7 @@ struct RecordBacklogTests {
         #expect(append(131, &backlog) == true)
     }
 
-    @Test("three quarters of the room press, half of it no longer")
+    @Test("backlog pressure starts at three quarters full, and ends at half full")
     func pressed() {
         var backlog = filled(11)
         #expect(!backlog.isPressed)
@@ -58,7 +58,7 @@ struct RecordBacklogTests {
         #expect(!backlog.isPressed)
     }
 
-    @Test("a disk that refuses presses, whatever room there is, until it takes lines again")
+    @Test("a failing disk causes backlog pressure until a write succeeds, however much room is left")
     func refused() {
         var backlog = filled(1)
         _ = backlog.take()

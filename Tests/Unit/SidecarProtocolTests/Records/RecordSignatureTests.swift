@@ -36,7 +36,7 @@ struct RecordSignatureTests {
         }
     }
 
-    @Test("what is signed as records is nothing else, and nothing else is records")
+    @Test("signatures made for other contexts aren't valid for records")
     func context() {
         let signature = statement.signature(by: key)
         for context in [SignedBytes.Context.certificate, .announcement, .tombstone] {

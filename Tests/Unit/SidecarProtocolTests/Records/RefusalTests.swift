@@ -4,7 +4,7 @@ import SidecarProtocol
 import Testing
 import Workloads
 
-@Suite("What a workload was refused")
+@Suite("Records of a workload's refusals")
 struct RefusalTests {
     private func record(_ name: String, rule: String = "no rule in calls", at second: Int64 = 1) -> FlowRecord
     {
@@ -18,7 +18,7 @@ struct RefusalTests {
             attempt: FlowRecord.Attempt(name))
     }
 
-    @Test("each is written once and counted; the sums come at the end, of those that came again")
+    @Test("each distinct refusal is recorded once, and repetitions are summed at the end")
     func once() {
         var table = RefusalTable()
         let written = [1, 2, 3].map { table.add(record("web.mesh", at: $0)) != nil }
@@ -35,7 +35,7 @@ struct RefusalTests {
         #expect(table.takeRepetitions().isEmpty)
     }
 
-    @Test("past the limit all are one more, so that random names fill neither memory nor disk")
+    @Test("refusals past the limit share one entry, so random names fill neither memory nor disk")
     func limit() {
         var table = RefusalTable()
         for number in 0..<Limits.refusalsMaximum {

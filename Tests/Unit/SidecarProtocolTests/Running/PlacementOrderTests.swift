@@ -35,7 +35,7 @@ struct PlacementOrderTests {
             subject: subject ?? .run(spec, isStopped: false, turn: 3))
     }
 
-    @Test("one that an operator's key has signed is read as it was written")
+    @Test("an order signed with an operator key round-trips and verifies")
     func signed() throws {
         let web = try WorkloadName(namespace: "shop", name: "web")
         let certificate = try certificate(["*/*"])
@@ -49,7 +49,7 @@ struct PlacementOrderTests {
         }
     }
 
-    @Test("any other one is refused, with the reason")
+    @Test("an order that isn't properly signed, permitted or timed is refused with the reason")
     func refused() throws {
         func refusal(
             _ order: PlacementOrder, _ certificate: Certificate, by signer: SigningKeyPair? = nil
@@ -77,7 +77,7 @@ struct PlacementOrderTests {
     }
 
     @Test(
-        "what a revoked key has signed isn't followed, whenever it did, and neither is that of a removed host's"
+        "an order signed by a revoked key or by a removed host is refused, whenever it was signed"
     )
     func revoked() throws {
         let host = TrustFixture.signing(0x33).publicKey.keyID
@@ -94,7 +94,7 @@ struct PlacementOrderTests {
         #expect(try PlacementOrder(canonical: bytes, verifiedBy: domain.bundle, but: [other]) == order())
     }
 
-    @Test("a version is another one where programs have to start again, and for no other reason")
+    @Test("an order's version changes only if its programs have to restart")
     func versions() throws {
         let order = try order()
         guard case .run(var spec, _, let turn) = order.subject else { return }

@@ -37,7 +37,7 @@ import Testing
     }
 
     @Test(
-        "an order without a program, or with a zero in a word, is none, and so are signals past the last one")
+        "an order with no program or with a NUL byte is refused, as is an out-of-range signal")
     func refuses() {
         for words in [[], [[]], [[65, 0, 66]]] as [[[UInt8]]] {
             #expect(throws: VersionedFields.Refusal.self) {

@@ -43,7 +43,7 @@ struct FirstFlightGateTests {
         }
     }
 
-    @Test("it can't be told before the last byte has come, and what follows it doesn't matter")
+    @Test("a first flight is incomplete until its last byte, and trailing bytes are ignored")
     func incomplete() {
         var gate = gate()
         let flight = flight(to: new)

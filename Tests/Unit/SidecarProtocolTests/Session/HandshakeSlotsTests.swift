@@ -3,7 +3,7 @@ import Primitives
 import SidecarProtocol
 import Testing
 
-@Suite("Slots of connections that have proved nothing")
+@Suite("Slots for unauthenticated connections")
 struct HandshakeSlotsTests {
     private typealias Slots = HandshakeSlots<Int>
     private let now = MonotonicTime(nanoseconds: 1 << 40)
@@ -18,7 +18,7 @@ struct HandshakeSlotsTests {
         return Slots(capacity: capacity)
     }
 
-    @Test("a source has its share of silent slots; one more costs its own oldest")
+    @Test("a source that exceeds its share of silent slots loses its own oldest connection")
     func share() {
         var slots = slots()
         _ = slots.enter(1000, from: source(2), at: now)
@@ -70,7 +70,7 @@ struct HandshakeSlotsTests {
         #expect(slots.silentCount == 0 && slots.handshakingCount == 2)
     }
 
-    @Test("who is known to be right as it comes has a handshake's slot, and one too many costs the oldest")
+    @Test("a verified connection takes a handshake slot directly, and evicts the oldest if none is free")
     func admitted() {
         var slots = slots { $0.handshaking = 2 }
         #expect(slots.admit(0) == nil && slots.admit(1) == nil)
@@ -80,7 +80,7 @@ struct HandshakeSlotsTests {
         #expect(slots.silentCount == 0 && slots.handshakingCount == 2)
     }
 
-    @Test("who says nothing for a handshake's time loses its slot")
+    @Test("a connection that stays silent for the handshake timeout loses its slot")
     func expiry() {
         var slots = slots()
         let later = now + .seconds(1)
@@ -140,7 +140,7 @@ struct HandshakeSlotsTests {
         }
     }
 
-    @Test("rates are remembered for so many sources, and those that have come back to rest are forgotten")
+    @Test("rates are tracked for a limited number of sources, and idle sources are forgotten")
     func sources() {
         var slots = slots { $0.sources = 2 }
         func comes(_ from: UInt32, _ time: MonotonicTime) -> Bool {

@@ -104,7 +104,7 @@ struct NodeSessionTests {
         #expect(pair.said[0] == [.tombstone([1]), .tombstone([2])])
     }
 
-    @Test("who doesn't know the discovery key is refused before any Diffie-Hellman, without an answer")
+    @Test("a peer without the discovery key is refused before any Diffie-Hellman, without an answer")
     func wrongTag() throws {
         let domain = try TestDomain()
         let pair = try NodePair(try domain.host(50, discovery: 8), try domain.host(60))

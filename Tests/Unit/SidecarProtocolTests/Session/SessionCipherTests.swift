@@ -13,7 +13,7 @@ struct SessionCipherTests {
         pair.ends.flatMap(\.ciphers)
     }
 
-    @Test("it is AESGCM where both sides have said that they can, and ChaChaPoly otherwise")
+    @Test("the cipher is AESGCM if both sides support it, and ChaChaPoly otherwise")
     func choice() throws {
         let all: [RecordCiphers] = [[], .aesGCM, Self.unknown, [.aesGCM, Self.unknown]]
         for caller in all {
@@ -35,7 +35,7 @@ struct SessionCipherTests {
     }
 
     @Test(
-        "who changes one bit of a proof, to have another cipher chosen, ends the handshake",
+        "tampering with the offered ciphers fails the handshake",
         arguments: [0, 1])
     func changedProof(receiver: Int) throws {
         let domain = try TestDomain()
@@ -55,7 +55,7 @@ struct SessionCipherTests {
         #expect(!pair.ends[receiver].isEstablished)
     }
 
-    @Test("its keys depend on the whole handshake, and aren't those that ChaChaPoly would have")
+    @Test("AESGCM keys are derived from the handshake hash, and differ from the original key")
     func boundKeys() throws {
         let key = SecretBytes(copying: [UInt8](repeating: 5, count: 32))
         func sealed(_ state: CipherState) throws -> [UInt8] {

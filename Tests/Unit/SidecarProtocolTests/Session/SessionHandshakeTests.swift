@@ -69,7 +69,7 @@ struct SessionHandshakeTests {
         #expect(madeKeys == 0)
     }
 
-    @Test("so many first flights are known again, and of one more the oldest half is forgotten")
+    @Test("the replay cache holds first flights up to its limit, and then drops the oldest half")
     func replayLimit() throws {
         func flight(_ number: Int) throws -> FirstFlight {
             let preamble = Preamble(
@@ -156,7 +156,7 @@ struct SessionHandshakeTests {
         #expect(pair.renewals(0).map(\.certificate.serial) == [11])
     }
 
-    @Test("so many replaced keys answer, and the oldest of one more doesn't")
+    @Test("replaced keys still answer up to a limit, beyond which the oldest is dropped")
     func replacedKeyLimit() throws {
         let domain = try TestDomain()
         let first = try domain.credential("web", key: 60)

@@ -98,7 +98,7 @@ struct SessionRekeyTests {
         #expect(pair.ends.map(\.handshakes) == [2, 2])
     }
 
-    @Test("so many records bring about a new handshake")
+    @Test("reaching the record limit triggers a new handshake")
     func records() throws {
         let pair = try SessionPair.established()
         let id = pair.openStream()
@@ -146,7 +146,8 @@ struct SessionRekeyTests {
         }
     }
 
-    @Test("an idle session with heads sends each fourth ping, and still notices silence")
+    @Test(
+        "an idle session that exchanges policy heads sends only every fourth ping, and still detects silence")
     func sparedPings() throws {
         let pair = try SessionPair.established()
         let session = pair.ends[0].session

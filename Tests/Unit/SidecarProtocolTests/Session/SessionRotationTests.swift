@@ -142,7 +142,9 @@ struct SessionRotationTests {
         }
     }
 
-    @Test("who dials a replaced key is judged by the newest bundle, and shown the new key")
+    @Test(
+        "a caller that dials a replaced key is verified against the newest bundle, and gets the new certificate"
+    )
     func replacedKey() throws {
         var domain = try RotatingDomain(seed: 4)
         let old = try domain.credential("web")

@@ -31,7 +31,7 @@ import Testing
         #expect(try served([], [local]).isEmpty)
     }
 
-    @Test("any serves UDP as well, and what is on 127.0.0.1 where nothing else is")
+    @Test("serves: any includes UDP ports, and loopback ports if the program has no others")
     func any() throws {
         #expect(try served([.any], [open, local, localDatagrams]) == ["8086/tcp"])
         #expect(try served([.any], [local, localDatagrams]) == ["161/udp", "8088/tcp"])

@@ -65,7 +65,7 @@ import Testing
                 == ["policy 4 no rule allows it"])
     }
 
-    @Test("a revoked peer loses its session and gets no new one, and so does one's own revocation")
+    @Test("revoking either end closes the session, and prevents a new one")
     func revoked() throws {
         for end in 0...1 {
             let name = PolicyFixture.subject(PermitScript.names[end]).workload
@@ -152,7 +152,9 @@ import Testing
         #expect(effects.contains { if case .send(_, .head(policy.head)) = $0 { true } else { false } })
     }
 
-    @Test("one's own revocation ends what left the mesh, also behind ended grants, until it is taken back")
+    @Test(
+        "a workload's own revocation ends its egress, even under expired grants, until the revocation is lifted"
+    )
     func revokedEgress() throws {
         let script = try PermitScript("test", actions: [])
         let literal = Endpoint(IPAddress(v4: 0x0808_0808), 443)

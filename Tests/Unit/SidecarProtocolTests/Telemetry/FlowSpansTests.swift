@@ -135,7 +135,9 @@ struct FlowSpansTests {
         #expect(ends[1].number(6) == 2)
     }
 
-    @Test("what the mesh ended is an error, what a workload ended isn't")
+    @Test(
+        "a span is an error if mesh ended the flow by policy or session loss, but not after a reset or idling"
+    )
     func status() throws {
         let reasons: [(CloseReason, UInt64?)] = [
             (.policy, 2), (.sessionLost, 2), (.workloadReset, nil), (.idle, nil),

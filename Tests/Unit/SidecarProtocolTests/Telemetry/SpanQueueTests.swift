@@ -24,7 +24,7 @@ struct SpanQueueTests {
         return queue
     }
 
-    @Test("the first waits a second for others; a full batch waits for nobody")
+    @Test("a partial batch waits a second for more spans, and a full batch is sent at once")
     func gathering() {
         var few = queue(3)
         #expect(few.deadline == start + Limits.spanGathering)
@@ -40,7 +40,7 @@ struct SpanQueueTests {
         #expect(many.sentCount == UInt64(Limits.spanBatchMaximum) && !many.isEmpty)
     }
 
-    @Test("there is room for so many, those on their way included; one more is dropped and counted")
+    @Test("the span queue is limited, including spans in flight, and an excess span is dropped and counted")
     func limit() {
         var queue = queue(Limits.spanQueueMaximum)
         #expect(queue.droppedCount == 0)

@@ -21,7 +21,7 @@ struct AbsenceTests {
 
     private var here: [String] { fixture.table.hosts(at: fixture.now).filter(\.isHere).map(\.name) }
 
-    @Test("one that misses a host isn't believed, two are, until that host says anything new")
+    @Test("a host counts as gone once two others report it missing, until it announces itself again")
     mutating func witnesses() throws {
         let lost = try fixture.trust.host("lost", 3, nil)
         _ = hear(lost)
@@ -36,7 +36,7 @@ struct AbsenceTests {
         #expect(here == ["a", "b", "lost"])
     }
 
-    @Test("a host whose node has begun again isn't gone for what the one before it has said last")
+    @Test("absence reports about a host's earlier node don't apply to its restarted node")
     mutating func again() throws {
         let before = try fixture.trust.host("back", 3, nil)
         _ = hear(before)

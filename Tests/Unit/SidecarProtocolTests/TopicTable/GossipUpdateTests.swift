@@ -44,7 +44,7 @@ struct GossipUpdateTests {
         effects.count { if case .tell(neighbour, .announcement) = $0 { true } else { false } }
     }
 
-    @Test("up to 20 hosts whoever comes is told everything at once")
+    @Test("with up to 20 hosts, a new neighbour gets all announcements at once")
     func small() throws {
         var table = try table(hosts: Limits.hostsAllConnected - 1)
         let two = Neighbour(number: 2)
@@ -53,7 +53,9 @@ struct GossipUpdateTests {
         #expect(announcements(feed(&table, .neighbourSaid(two, sums)), to: two) == 0)
     }
 
-    @Test("beyond, one that knows ids is told what it lacks, and others, by their first word or silence, all")
+    @Test(
+        "beyond 20 hosts, a neighbour that sends digests gets only what it lacks, and any other gets everything"
+    )
     func large() throws {
         var table = try table(hosts: Limits.hostsAllConnected)
         let all = Limits.hostsAllConnected + 1
@@ -78,7 +80,7 @@ struct GossipUpdateTests {
         #expect(announcements(late, to: silent) == all && announcements(late, to: same) == 0)
     }
 
-    @Test("what is new goes to a few at once, and its id to the others; who asks for it gets it")
+    @Test("an update is pushed to a few neighbours, and the others get its id and may request it")
     func lazily() throws {
         var table = try table(hosts: Limits.hostsAllConnected)
         let neighbours = (2..<12).map { Neighbour(number: UInt64($0)) }
@@ -104,7 +106,7 @@ struct GossipUpdateTests {
             ])
     }
 
-    @Test("one that asks for everything all the time, or names what nobody has, is replaced; the others stay")
+    @Test("a neighbour that floods requests or advertises bogus ids is replaced, and the others stay")
     func faults() throws {
         for isAsking in [true, false] {
             var table = try table(hosts: Limits.hostsAllConnected)

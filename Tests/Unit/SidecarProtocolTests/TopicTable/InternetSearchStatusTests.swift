@@ -11,7 +11,7 @@ struct InternetSearchStatusTests {
         try #require(DiscoveryKey([UInt8](repeating: byte, count: 32)))
     }
 
-    @Test("meet under a key of the domain and the day, also where a clock is hours wrong")
+    @Test("the DHT meeting key depends on the domain and the day, and tolerates clock skew across midnight")
     func places() throws {
         let day: Int64 = 86_400
         func meets(_ one: Int64, _ other: Int64) throws -> Bool {
@@ -29,7 +29,7 @@ struct InternetSearchStatusTests {
         #expect(try today != key(1).meetingPlace(on: 20_001))
     }
 
-    @Test("a node's status says how it goes, and nothing where it isn't wanted")
+    @Test("a node's status round-trips with and without the internet search's figures")
     func status() throws {
         var status = NodeStatus(
             processID: 7, registrations: 0, subscriptions: 0, announcements: 0, tombstones: 0, certificates: 0
@@ -46,7 +46,7 @@ struct InternetSearchStatusTests {
         #expect(try NodeMessage(canonical: NodeMessage.status(status).encoded()) == .status(status))
     }
 
-    @Test("what was found is dialled only as long as it is wanted, and never this host itself")
+    @Test("a found address is dialled only while it is wanted, and never if it is this host's own")
     func found() {
         let now = MonotonicTime(nanoseconds: 0)
         var hood = Neighbourhood()

@@ -125,7 +125,7 @@ struct KnownHostsTests {
         #expect(feed(&table, .neighbourSaid(here, .hosts([]))) == [])
     }
 
-    @Test("at most so many are known; who was seen last stays")
+    @Test("known hosts are limited in number, and the least recently seen is dropped")
     func limit() throws {
         var known = KnownHosts(domain: fixture.bundle.id)
         let keyID = [UInt8](repeating: 4, count: 16)

@@ -31,7 +31,7 @@ struct LANAnnouncementTests {
             chain: CertificateChain(leaf: leaf, issuer: fixture.issuer))
     }
 
-    @Test("hosts of the domain read it, and to others it is noise")
+    @Test("a LAN announcement opens only with the domain's discovery key, and only if it is unmodified")
     func sealed() throws {
         let lanAnnouncement = try lanAnnouncement()
         let datagram = lanAnnouncement.sealed(under: fixture.discoveryKey, salt: salt)

@@ -75,7 +75,7 @@ struct ListeningTests {
     }
 
     @Test(
-        "a neighbour is told what it listens to; one that doesn't say that, as a release before, of everything"
+        "a neighbour gets announcements only for its topics, or all of them if it lists none, like earlier releases"
     )
     func neighbours() throws {
         var table = table()
@@ -93,7 +93,7 @@ struct ListeningTests {
         #expect(Set(heard) == [one, two, three], "ends go to all")
     }
 
-    @Test("what a host listens to besides is sent at once, and once, also when it connects again")
+    @Test("a host that adds a topic gets its announcements at once, and once more after it reconnects")
     func later() throws {
         var table = table()
         _ = feed(&table, .neighbourCame(one, host: "one"))
@@ -111,7 +111,7 @@ struct ListeningTests {
         #expect(says(&table, two, try host("one", 5, ["web"])).told(web) == [two])
     }
 
-    @Test("what a host behind another wants goes to all neighbours: one of them leads there")
+    @Test("announcements that a distant host wants are sent to all neighbours")
     func behind() throws {
         var table = table()
         for (neighbour, name) in [(one, "one"), (two, "two")] {
@@ -126,7 +126,7 @@ struct ListeningTests {
     }
 
     @Test(
-        "this host says more at once, less after minutes, and wants everything for a neighbour that says nothing"
+        "a host adds topics at once, drops them after minutes, and wants all for a neighbour that lists none"
     )
     func own() throws {
         var table = table()

@@ -104,7 +104,7 @@ struct NeighbourTests {
         return Now(monotonic: now.monotonic + duration, wall: now.wall + duration)
     }
 
-    @Test("who comes late is told what was heard of others too, with the age that it has reached")
+    @Test("a new neighbour also gets relayed announcements, with their current age")
     func secondHand() throws {
         var table = table([here])
         let bytes = try announcement()
@@ -199,7 +199,7 @@ struct NeighbourTests {
         #expect(table.status.announcements == 0)
     }
 
-    @Test("who has left, or never proved to be a node, isn't listened to")
+    @Test("messages from a departed or unauthenticated neighbour are ignored")
     func outsiders() throws {
         var table = table([here])
         _ = feed(&table, .neighbourLeft(here))

@@ -62,7 +62,7 @@ struct NeighbourhoodTests {
         #expect(pause > .milliseconds(75) && pause < .milliseconds(76), "by chance up to a quarter less")
     }
 
-    @Test("who ends each connection at once is dialled less and less, until one lasts")
+    @Test("a peer that closes each connection at once is redialled with backoff, until a connection lasts")
     func refused() {
         var hood = hood(seeds: ["a:1"])
         var now = time(0)
@@ -95,7 +95,7 @@ struct NeighbourhoodTests {
         #expect(hood.passTime(to: time(105)) == [.dial("a:1")])
     }
 
-    @Test("of a host all places are tried, soon after each other, until one connects by whichever side")
+    @Test("a host's endpoints are dialled in quick succession until either side connects")
     func places() {
         var hood = hood("hosts")
         // Of two hosts that look for each other the one whose name comes first begins.

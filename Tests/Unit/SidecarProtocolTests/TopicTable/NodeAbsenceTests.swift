@@ -5,7 +5,7 @@ import Testing
 
 @Suite("A sidecar without a node")
 struct NodeAbsenceTests {
-    @Test("of fifty that miss it at once, few ask before the first has had it started")
+    @Test("of fifty sidecars that lose the node at once, only a few request a start before it is back")
     func spreads() {
         let chances = (0..<50).map { UInt64($0) &* 0x9E37_79B9_7F4A_7C15 }
         let pauses = chances.map { chance in
@@ -17,7 +17,8 @@ struct NodeAbsenceTests {
         #expect(pauses.count { $0 <= pauses[0] + .milliseconds(50) } <= 8, "\(pauses)")
     }
 
-    @Test("requests that bring none become rarer, up to a limit, and never end", arguments: [true, false])
+    @Test(
+        "unsuccessful requests for a node back off up to a limit, and never stop", arguments: [true, false])
     func backsOff(isLaunching: Bool) {
         var absence = NodeAbsence()
         let pauses = (0..<80).map { _ in absence.pause(isLaunching: isLaunching, chance: .max - 7) }

@@ -43,7 +43,7 @@ struct TopicTableMemoryTests {
         #expect(second.table.status.tombstones == 0)
     }
 
-    @Test("what nobody can hold any more is forgotten, and certificates with their end")
+    @Test("a tombstone is forgotten after the announcement's lifetime, and a certificate after it expires")
     func forgets() throws {
         var fixture = try TopicTableFixture()
         let web = fixture.connect(1)
@@ -77,7 +77,7 @@ struct TopicTableMemoryTests {
         }
     }
 
-    @Test("the file of version 0.1.0 is read, and what it keeps of the past doesn't stand in anybody's way")
+    @Test("a saved file of version 0.1.0 is read, and its old instances don't block new registrations")
     func formerFile() throws {
         var first = try TopicTableFixture()
         let registration = try first.registration()

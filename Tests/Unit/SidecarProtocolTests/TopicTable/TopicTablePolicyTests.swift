@@ -105,7 +105,7 @@ import Testing
         #expect(Self.sent(later, to: far) == [.policy(.head(policy.head))])
     }
 
-    @Test("who comes later is told of the policy, and a node that starts again has it")
+    @Test("a node loads its saved policy, and tells new sidecars and neighbours about it")
     mutating func latecomers() throws {
         let policy = try policies.sign(policies.document())
         #expect(here.handle(.savedPolicy(policy.encoded)).contains(.persistPolicy(policy.encoded)))

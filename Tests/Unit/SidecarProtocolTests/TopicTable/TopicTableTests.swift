@@ -122,7 +122,7 @@ struct TopicTableTests {
             ])
     }
 
-    @Test("who withdraws is forgotten at once, and not buried again when the process ends")
+    @Test("a withdrawn instance is forgotten at once, and gets no second tombstone when its process exits")
     func withdraws() throws {
         var fixture = try TopicTableFixture()
         let web = fixture.connect(1)

@@ -2,7 +2,7 @@ import SidecarLogic
 import Testing
 import Workloads
 
-@Suite("Acknowledgements that say nothing else")
+@Suite("Bare TCP acknowledgements")
 struct BareAcknowledgementTests {
     private func frame(
         _ flags: TCPSegment.Flags = .ack, to port: UInt16 = 40_000, number: UInt32 = 1000, data: [UInt8] = []
@@ -14,7 +14,8 @@ struct BareAcknowledgementTests {
 
     private func read(_ frame: [UInt8]) -> BareAcknowledgement? { BareAcknowledgement(frame.span.bytes) }
 
-    @Test("one of a greater number overtakes, also across the end of the numbers", arguments: [0, 999, .max])
+    @Test(
+        "a higher acknowledgement supersedes a lower one, also across wraparound", arguments: [0, 999, .max])
     func overtaken(number: UInt32) throws {
         let earlier = try #require(read(frame(number: number)))
         let later = try #require(read(frame(number: number &+ 1)))
@@ -23,7 +24,7 @@ struct BareAcknowledgementTests {
         #expect(!earlier.isOvertaken(by: earlier), "it may tell of a loss, or of an open window")
     }
 
-    @Test("one of another connection doesn't")
+    @Test("an acknowledgement of another connection supersedes nothing")
     func other() throws {
         let earlier = try #require(read(frame()))
         #expect(!earlier.isOvertaken(by: try #require(read(frame(to: 40_001, number: 2000)))))
@@ -33,13 +34,15 @@ struct BareAcknowledgementTests {
         #expect(!earlier.isOvertaken(by: try #require(read(outsider))))
     }
 
-    @Test("whatever says more is none", arguments: [TCPSegment.Flags.syn, .fin, .rst, .push])
+    @Test(
+        "a segment with SYN, FIN, RST or PSH isn't a bare acknowledgement",
+        arguments: [TCPSegment.Flags.syn, .fin, .rst, .push])
     func flags(flag: TCPSegment.Flags) {
         #expect(read(frame([.ack, flag])) == nil)
         #expect(read(frame(flag)) == nil)
     }
 
-    @Test("neither is data, another protocol, or a frame of another length")
+    @Test("a frame with data, another protocol or a wrong length isn't a bare acknowledgement")
     func others() {
         #expect(read(frame(data: [1])) == nil)
         #expect(read(SampleFrames().udp(data: Array(repeating: 0, count: 12))) == nil)

@@ -39,7 +39,9 @@ struct FragmentTests {
         #expect(bench.receive(frames[frames.count - 1]).isEmpty, "the last piece alone is nothing")
     }
 
-    @Test("one that may leave the mesh goes to libslirp in one frame", arguments: [16_400, 65_507])
+    @Test(
+        "a fragmented datagram that egress allows is passed to libslirp as one frame",
+        arguments: [16_400, 65_507])
     func outside(count: Int) throws {
         let bench = GateBench(.veth)
         let endpoint = IPv4Endpoint(SampleFrames.outside, 9000)
@@ -76,7 +78,7 @@ struct FragmentTests {
         #expect(frames.flatMap { datagrams(bench.receive($0)) }.isEmpty)
     }
 
-    @Test("so many datagrams wait for their rest, and one more drops the oldest")
+    @Test("the number of incomplete datagrams is limited, and one more drops the oldest")
     func partialsAreBounded() {
         for (count, isKept) in [
             (Limits.stackPartialsMaximum, true), (Limits.stackPartialsMaximum + 1, false),
@@ -89,7 +91,7 @@ struct FragmentTests {
         }
     }
 
-    @Test("longer than a datagram can be, outside, on veth, TCP or spoofed: none is taken")
+    @Test("oversized, disallowed, veth, TCP and spoofed fragments are not delivered")
     func others() {
         let bench = GateBench()
         // Five pieces of 16,360 bytes would be 81,800.

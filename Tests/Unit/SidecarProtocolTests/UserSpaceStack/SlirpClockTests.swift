@@ -18,7 +18,7 @@ import Testing
         #expect(milliseconds(days(100)) > 0)
     }
 
-    @Test("four of its minutes are five")
+    @Test("libslirp's clock runs at four fifths of real time")
     func speed() {
         let start = milliseconds(.seconds(1_000))
         #expect(milliseconds(.seconds(1_300)) - start == 240_000)

@@ -33,7 +33,7 @@ struct StackGateEgressTests {
         return bench
     }
 
-    @Test("what no list names is refused at once, and reported")
+    @Test("egress that no rule allows is refused at once, and reported")
     func refused() {
         for datapath in [WorkloadConfiguration.Datapath.veth, .slirp] {
             let bench = GateBench(datapath)

@@ -5,7 +5,7 @@ import Workloads
 @Suite("The gate and connections that have ended")
 struct StackGateEndTests {
     @Test(
-        "once both ends are acknowledged libslirp is to let go, and not before",
+        "a connection is released from libslirp only once both FINs are acknowledged",
         arguments: ConnectionBench.Side.allCases)
     func peerFirst(_ side: ConnectionBench.Side) throws {
         let bench = try ConnectionBench(side)
@@ -24,7 +24,7 @@ struct StackGateEndTests {
     }
 
     @Test(
-        "both may end at once, in either order of the acknowledgements",
+        "a simultaneous close releases the connection once both FINs are acknowledged",
         arguments: ConnectionBench.Side.allCases)
     func together(_ side: ConnectionBench.Side) throws {
         let bench = try ConnectionBench(side)
@@ -47,7 +47,7 @@ struct StackGateEndTests {
     }
 
     @Test(
-        "a new connection of the same addresses isn't let go for the old one",
+        "releasing an old connection doesn't affect a new one with the same addresses",
         arguments: ConnectionBench.Side.allCases)
     func reused(_ side: ConnectionBench.Side) throws {
         let bench = try ConnectionBench(side)

@@ -26,7 +26,7 @@ struct StackGateRangeTests {
     }
 
     @Test(
-        "each leads to its own addresses, and none to the host, its links or a cloud's metadata",
+        "each egress network reaches only its own addresses, never the host, link-local or metadata addresses",
         arguments: [
             ("93.184.216.34", ["public", "all"]), ("93.184.216.1", []), ("192.168.1.1", []),
             ("192.168.1.7", ["lan", "192.168", "all"]), ("192.168.2.7", ["192.168", "all"]),
@@ -63,7 +63,7 @@ struct StackGateRangeTests {
         #expect(!bench.receive(SampleFrames(to: https.address).tcp(40_001, 443)).reachesStack)
     }
 
-    @Test("a permission that has ended lets flows go on and opens none; of so many it makes room")
+    @Test("an expired permission keeps open flows, opens no new ones, and frees its slot in a full table")
     func ends() {
         let bench = Self.bench()
         let range = EgressRange(.outside, .allPorts)

@@ -60,7 +60,7 @@ struct StackGateResetTests {
         #expect(resets.map(\.sequence) == (acknowledged == 504 ? [504] : [504, 501]))
     }
 
-    @Test("the workload's end of an earlier stack's connection has to say where it stands, and no other's")
+    @Test("a SYN probe is sent only to the workload's end of a connection left by an earlier stack")
     func disowned() throws {
         let effects = GateBench().disown(Self.ends.reversed)
         let segment = try #require(effects.frames.first?.tcp)

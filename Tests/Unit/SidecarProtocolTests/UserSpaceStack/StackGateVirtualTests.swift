@@ -33,7 +33,8 @@ struct StackGateVirtualTests {
         #expect((last.frames.first?.tcp?.flags.contains(.rst) == true) == (count == 3))
     }
 
-    @Test("beyond so many served addresses connections are asked for", arguments: [0, 1])
+    @Test(
+        "past the limit of served addresses, the sidecar is asked about each connection", arguments: [0, 1])
     func servedMaximum(beyond: Int) {
         let bench = GateBench()
         for index in 0..<Limits.stackForwardsMaximum - 1 + beyond {
@@ -79,7 +80,7 @@ struct StackGateVirtualTests {
         #expect(!bench.answer(second, .open).contains(.forward(IPv4Endpoint(SampleFrames.peer, 80))))
     }
 
-    @Test("libslirp gets so many entries, and a connection that needs one more is refused")
+    @Test("libslirp's forwarding entries are limited, and a connection that needs another is refused")
     func forwardsAreBounded() throws {
         let bench = GateBench(flowsMaximum: .max)
         for port in 1...Limits.stackForwardsMaximum {

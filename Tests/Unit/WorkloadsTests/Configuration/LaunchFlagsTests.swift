@@ -34,7 +34,7 @@ struct LaunchFlagsTests {
         return flags
     }
 
-    @Test("every key that has a flag is among these")
+    @Test("the test's flags cover every configuration key that has a flag")
     func everyFlag() {
         let names = ConfigurationKey.all.filter { $0.flag != nil }.map(\.name)
         #expect(Set(names) == Set(LaunchFlagsTests.texts.keys).union(["workload", "namespace"]))
@@ -72,7 +72,8 @@ struct LaunchFlagsTests {
         }
     }
 
-    @Test("a single value stands before the file's, a list extends it, and nothing given changes nothing")
+    @Test(
+        "a flag's single value overrides the file's, a list extends the file's, and no flags change nothing")
     func extends() throws {
         var file = WorkloadConfiguration(workload: workload)
         file.version = "1"

@@ -16,7 +16,7 @@ import Workloads
         #expect(try ConfigurationGrammar.memory(text) == bytes)
     }
 
-    @Test("what is no amount, or one that no state can have, is refused by its reason")
+    @Test("an invalid or out-of-range memory size is refused with its reason")
     func refused() {
         for (text, reason) in [
             ("", "not a valid"), ("MiB", "not a valid"), ("-1GiB", "not a valid"),

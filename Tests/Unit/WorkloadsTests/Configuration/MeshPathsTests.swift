@@ -9,7 +9,7 @@ import Workloads
         ).runtime
     }
 
-    @Test("where a runner has been, sockets outlive the session; a directory that is named comes first")
+    @Test("sockets move out of the session's directory once a runner has run, unless MESH_RUNTIME_DIR is set")
     func runner() {
         let mark = "/srv/a/.local/state/mesh/run/runner"
         #expect(MeshPathsTests.runtime(["/run/user/7"]) == "/run/user/7/mesh")

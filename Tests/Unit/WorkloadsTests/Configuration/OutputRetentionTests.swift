@@ -24,7 +24,7 @@ import Workloads
     }
 
     @Test(
-        "what is no size, too small or too large is refused",
+        "an invalid or out-of-range log size is refused",
         arguments: [
             "", "10 apples", "65535", "1025GiB", "10mb,keep=0", "10mb,keep=101", "10mb,3", "none,keep=3",
         ])

@@ -135,7 +135,7 @@ import Workloads
     }
 
     @Test(
-        "either may be newer: what it doesn't know is passed over, and the first release reads what it knew")
+        "launcher and sidecar messages ignore unknown fields, and keep the first release's layout")
     func launchMessagesOfOtherReleases() throws {
         let start = SidecarStart(
             configuration: [1], instance: InstanceID([UInt8](repeating: 3, count: 16))!, incarnation: 2,

@@ -43,7 +43,7 @@ import Testing
     }
 
     @Test(
-        "what is no name is refused with its reason",
+        "an invalid image name is refused with its reason",
         arguments: [
             ("", "it is empty"), ("Nginx", "write nginx"), ("a b", "a-z, 0-9"), ("a//b", "a-z, 0-9"),
             ("x:", "invalid tag"), ("x:-a", "invalid tag"), ("x@sha256:12", "invalid digest"),

@@ -38,7 +38,7 @@ import Testing
     }
 
     @Test(
-        "an instance is never probed for, a workload goes around it, and the saved table has neither's instances"
+        "an instance gets its preferred address or none, workloads avoid it, and instance addresses aren't saved"
     )
     func table() throws {
         let (own, web) = (spec("own").workload, spec("web").workload)

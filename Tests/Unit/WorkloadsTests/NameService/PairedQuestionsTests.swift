@@ -7,7 +7,7 @@ import Workloads
 struct PairedQuestionsTests {
     private let resolver = Endpoint(IPAddress(v4: 0xC612_0105), 40_000)
 
-    @Test("an IPv6 question is the second of two after an IPv4 one from the same socket, once")
+    @Test("an AAAA query is paired once with a preceding A query for the same name from the same socket")
     func pairs() {
         var questions = PairedQuestions()
         let other = Endpoint(resolver.address, 40_001)

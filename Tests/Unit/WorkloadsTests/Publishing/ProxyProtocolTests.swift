@@ -35,7 +35,7 @@ struct ProxyProtocolTests {
         #expect(ProxyProtocol.read(Array(local)) == .header(.init(client: nil, byteCount: 16)))
     }
 
-    @Test("anything else is no header")
+    @Test("malformed input isn't read as a PROXY header")
     func others() {
         let texts = [
             "GET / HTTP/1.1\r\n", "PROXY TCP4 1.2.3.4\r\n", "PROXY TCP4 a b 1 2\r\n",

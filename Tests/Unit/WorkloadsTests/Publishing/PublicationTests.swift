@@ -39,7 +39,7 @@ struct PublicationTests {
     }
 
     @Test(
-        "what is no port says what to write",
+        "an invalid published port is refused with a hint",
         arguments: [
             ("", "port"), ("0", "1 to 65535"), ("80:80:80:80", "brackets"), ("1.2.3:80:80", "address"),
             ("8080,from=home", "network"), ("8080,from=192.0.2.1/24", "192.0.2.0/24"),
@@ -105,7 +105,9 @@ struct PublicationTests {
         #expect(IPAddress(literal: "1::2:0:0:3")?.description == "1::2:0:0:3")
     }
 
-    @Test("clients get addresses that stand for them, the longest silent one's first when all are taken")
+    @Test(
+        "each client gets a substitute address, and the least recently used one is reassigned when all are taken"
+    )
     func substitutes() throws {
         var substitutes = SubstituteAddresses()
         let clients = (0..<UInt32(SubstituteAddresses.count)).map { IPAddress(v4: 0xC000_0200 + $0) }

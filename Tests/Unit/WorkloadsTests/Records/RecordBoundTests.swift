@@ -52,7 +52,7 @@ struct RecordBoundTests {
         #expect(over(launches) == ["\(Limits.recordSeriesMaximum)"])
     }
 
-    @Test("all workloads together keep the host's bound, but for those that say for themselves")
+    @Test("the host's record limit covers all workloads together, except those with their own limit")
     func host() {
         let all = (0..<20).map {
             RecordBoundTests.series("\($0)", age: Int64($0), mebibytes: 64, of: "a/w\($0)")
@@ -88,7 +88,7 @@ struct RecordBoundTests {
     }
 
     @Test(
-        "all else is refused",
+        "an invalid record limit is refused",
         arguments: ["", "1", "1023KiB", "2PiB", "1GiB,days=0", "1GiB,keep=3", "none", "1GiB,"])
     func refuses(_ text: String) {
         #expect(throws: ConfigurationError.self) { try ConfigurationGrammar.recordBound(text) }

@@ -5,7 +5,7 @@ import Testing
 
 @Suite struct HealthCheckTests {
     @Test(
-        "a check is what people write for it",
+        "a health probe can be written as an HTTP URL, a TCP URL or a port",
         arguments: [
             ("http://localhost:8080/health?full=1", "http://localhost:8080/health?full=1"),
             ("HTTP://127.0.0.1:8080", "http://localhost:8080/"), ("http://[::1]/x", "http://localhost:80/x"),
@@ -21,7 +21,7 @@ import Testing
         #expect(try HealthCheck(check.item) == check)
     }
 
-    @Test("a command is a shell's as one text, and none's as words")
+    @Test("a health command runs in a shell if given as a string, and directly if given as a list")
     func commands() throws {
         let shell = HealthCheck(test: .command(["/bin/sh", "-c", "curl -f http://localhost/ || exit 1"]))
         #expect(try ConfigurationGrammar.healthCheck("curl -f http://localhost/ || exit 1") == shell)
@@ -37,7 +37,7 @@ import Testing
     }
 
     @Test(
-        "what can't be checked is refused with what to write",
+        "an unsupported health probe is refused with a fix",
         arguments: [
             ("https://localhost/", "curl, -fsk"), ("http://db.mesh:5432/", "use localhost"),
             ("tcp://localhost", "tcp://localhost:5432"), ("tcp://localhost:80/x", "write http://"),

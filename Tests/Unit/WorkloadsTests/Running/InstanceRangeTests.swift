@@ -31,7 +31,7 @@ import Testing
         #expect(throws: ConfigurationError.self) { try self.place("500m") }
     }
 
-    @Test("what can't be is refused, with what to write")
+    @Test("an invalid instance range is refused")
     func refused() throws {
         for text in [
             "least=0", "least=few", "most=1001", "processor=0%", "processor=10001%", "processor=much",
@@ -40,7 +40,7 @@ import Testing
         ] { #expect(throws: ConfigurationError.self, "\(text)") { try place(text) } }
     }
 
-    @Test("a range needs an end, an aim, and what a share is of")
+    @Test("an instance range needs a maximum, a target, and reserves if the target is a percentage")
     func contradictions() throws {
         #expect(try place("least=2", "processor=70%").contradiction?.what.contains("no max") == true)
         #expect(try place("least=5", "most=4", "processor=70%").contradiction != nil)
@@ -55,7 +55,7 @@ import Testing
         #expect(none.contradiction != nil)
     }
 
-    @Test("images are known by their names, and one digest alone is that of any")
+    @Test("digests are stored by image name, and a bare digest applies to any image")
     func digests() throws {
         let one = "sha256:" + String(repeating: "a", count: 64)
         let other = "sha256:" + String(repeating: "b", count: 64)

@@ -15,7 +15,7 @@ import Testing
         return Need.circle(among: all)?.map(\.name)
     }
 
-    @Test("a circle is found with its names alone, and a way that joins again is none")
+    @Test("a dependency cycle is reported with only its members, and a diamond isn't a cycle")
     func circles() {
         #expect(circle([:]) == nil)
         #expect(circle(["a": ["b", "c"], "b": ["d"], "c": ["d"], "d": ["gone"]]) == nil)

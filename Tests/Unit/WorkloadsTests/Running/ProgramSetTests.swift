@@ -23,7 +23,7 @@ import Testing
         return set
     }
 
-    @Test("one that always ends at once is started ever more seldom, beside the others")
+    @Test("a program that keeps exiting at once is restarted with backoff, while the others run on")
     func pauses() throws {
         var set = Self.running("all", a: .always)
         var now = Self.begin
@@ -49,7 +49,7 @@ import Testing
         #expect(ProgramStatus.read(ProgramStatus.encoded(standings)) == standings)
     }
 
-    @Test("one that needs others waits for them, and a helper ends with the rest")
+    @Test("a program waits for its dependencies, and a helper is stopped when the others end")
     func needs() throws {
         func set(_ restart: WorkloadSpec.Restart) throws -> ProgramSet {
             var programs = ["main", "first", "second"].map { WorkloadProgram(name: $0, command: ["x"]) }
@@ -86,7 +86,7 @@ import Testing
         #expect(failed.orders(at: Self.begin) == [] && failed.outcome == 4 << 8)
     }
 
-    @Test("the workload ends with the last, with any or with one, by that one's exit code")
+    @Test("a workload ends when all, any or a named one of its programs exit, with the deciding exit status")
     func ends() {
         var all = Self.running("all")
         all.ended(0, 3 << 8, at: Self.begin)
@@ -111,7 +111,7 @@ import Testing
         #expect(named.orders(at: Self.begin + Limits.programsEndingDuration) == [] && named.outcome == 9)
     }
 
-    @Test("asked to end, nothing is started again")
+    @Test("no program restarts once the workload is asked to stop")
     func asked() {
         var set = Self.running("all", a: .always, b: .always)
         set.ended(1, 1 << 8, at: Self.begin)

@@ -41,7 +41,7 @@ import Testing
     }
 
     @Test(
-        "what can't be is refused, with what to write",
+        "an invalid resource limit is refused with a fix",
         arguments: [
             "memory", "memory=much", "memory=-5m", "memory=5m", "memory=1048577t", "cpus=0.001", "cpus=few",
             "cpus=100001", "pids=1.5", "pids=4194305", "disk=1g",
@@ -60,7 +60,7 @@ import Testing
     }
 
     @Test(
-        "several that share a group have what they have together, and all there is with one that isn't limited"
+        "a shared group's limit is the sum of its members' limits, or unlimited if any member has none"
     )
     func together() throws {
         let one = try limits("memory=64m", "cpus=1")
@@ -69,7 +69,7 @@ import Testing
         #expect(ResourceLimits(together: []) == ResourceLimits())
     }
 
-    @Test("what was exceeded is said in a unit that says it as it is")
+    @Test("an exceeded limit is printed in a unit that represents it exactly")
     func words() throws {
         #expect(try limits("memory=64m").exceededMemory == "exceeded its limit of 64 MiB of memory")
         #expect(ResourceLimits.size(1536 << 20) == "1536 MiB")

@@ -62,7 +62,7 @@ import Testing
     }
 
     @Test(
-        "what is no schedule is refused with what to write",
+        "an invalid schedule is refused with a fix",
         arguments: [
             ("0 3 * *", "has 4 fields", "minute, hour, day"), ("10 0 3 * * *", "6 fields", "@every 10s"),
             ("*/90 * * * *", "only 60", "@every 90m"),

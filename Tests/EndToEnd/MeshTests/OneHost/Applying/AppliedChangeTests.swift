@@ -115,7 +115,9 @@ struct AppliedChangeTests {
         }
     }
 
-    @Test("a headless Service has all addresses, and two Services lead one port to two")
+    @Test(
+        "a headless Service resolves to all Pod addresses, and two Services map one port to different target ports"
+    )
     func services() async throws {
         try Skip.unlessInstalled("socat", "getent")
         try await Mesh.with(Setting.all[0]) { mesh in

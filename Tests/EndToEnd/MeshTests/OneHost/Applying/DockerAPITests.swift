@@ -65,7 +65,7 @@ struct DockerAPITests {
         """
 
     @Test(
-        "it shows its project alone, no variable, changes nothing, and outlives the runner",
+        "the Docker API is read-only, shows only its own project, hides variables, and outlives the runner",
         arguments: Setting.one)
     func project(_ setting: Setting) async throws {
         try Skip.unlessPython("docker")
@@ -116,7 +116,7 @@ struct DockerAPITests {
         }
     }
 
-    @Test("on the host where it is placed, it shows the project's services of all hosts")
+    @Test("the Docker API on one host shows the project's services on all hosts")
     func hosts() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
             _ = try await hosts[1].does(["join", try await hosts[0].invite("--may-run", "*/*")])

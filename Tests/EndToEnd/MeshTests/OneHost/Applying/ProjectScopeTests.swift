@@ -60,7 +60,9 @@ struct ProjectScopeTests {
         }
     }
 
-    @Test("state: is refused beside a password, and warns of what else it drops", arguments: Setting.one)
+    @Test(
+        "state: is refused for a Redis with a password, and warns about the other settings that it drops",
+        arguments: Setting.one)
     func state(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             let shell = ProjectShell(mesh: mesh)

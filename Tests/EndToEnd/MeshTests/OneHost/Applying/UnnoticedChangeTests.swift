@@ -70,7 +70,7 @@ struct UnnoticedChangeTests {
     }
 
     @Test(
-        "a single instance that is to stay available serves on beside its successor, and beside one that fails"
+        "with available: 1 a single instance keeps running while its successor starts or fails"
     )
     func beside() async throws {
         try await Mesh.with(Setting.all[0]) { mesh in

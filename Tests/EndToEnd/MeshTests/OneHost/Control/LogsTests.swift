@@ -59,7 +59,7 @@ struct LogsTests {
     }
 
     @Test(
-        "100 MB of any bytes at once come back as they were, and the newest of more than is kept",
+        "100 MB of binary output is logged intact, and a smaller log keeps only the newest part",
         arguments: Setting.one)
     func bulk(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
@@ -89,7 +89,7 @@ struct LogsTests {
     }
 
     @Test(
-        "a full disk costs output, which is counted, and never the program",
+        "a full disk loses log output and reports the loss, but never stops the program",
         arguments: [Setting(.veth, .root)])
     func full(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in

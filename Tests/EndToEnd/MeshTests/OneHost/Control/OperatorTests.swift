@@ -104,7 +104,7 @@ struct OperatorTests {
         }
     }
 
-    @Test("top tells of every workload, once, in JSON and again and again", arguments: Setting.one)
+    @Test("mesh top lists workloads with --once, as JSON, and in a refreshing view", arguments: Setting.one)
     func top(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             _ = try await mesh.nginx("web", port: 8080, accepts: ["client"])

@@ -9,7 +9,7 @@ import Testing
 @Suite(.scheduled(.medium))
 struct PageTests {
     @Test(
-        "its word lets one browser in; others, other sites and other names get nothing",
+        "the token of mesh page admits one browser; other clients, origins and host names are refused",
         arguments: Setting.one)
     func access(_ setting: Setting) async throws {
         try Skip.unlessInstalled("curl")

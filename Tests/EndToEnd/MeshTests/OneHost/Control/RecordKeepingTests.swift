@@ -9,7 +9,7 @@ import Testing
 @Suite(.scheduled)
 struct RecordKeepingTests {
     @Test(
-        "every series is signed to its end, over a sidecar that was killed and replaced",
+        "a record series is signed to its end, even if the sidecar was killed and replaced",
         arguments: Setting.one)
     func signed(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in

@@ -73,7 +73,7 @@ struct RecordsTests {
         }
     }
 
-    @Test("a flow that ended in order is told alike by both ends", arguments: Setting.otherPairs)
+    @Test("both ends record a cleanly closed flow consistently", arguments: Setting.otherPairs)
     func agrees(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             _ = try await mesh.nginx("web", port: 8080, accepts: ["client"])

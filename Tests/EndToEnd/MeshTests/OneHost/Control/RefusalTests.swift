@@ -13,7 +13,7 @@ struct RefusalTests {
     }
 
     @Test(
-        "names, ports and callees that a program may not have are on record, once each",
+        "each refused name, port and callee is recorded once",
         arguments: Effort.first(2, of: Setting.pairs + Setting.otherPairs))
     func recorded(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
@@ -88,7 +88,7 @@ struct RefusalTests {
     }
 
     @Test(
-        "who forgot --call reads it at the terminal, once; without a terminal nothing is added",
+        "a missing --call is reported once on the terminal, and not at all without a terminal",
         arguments: Setting.pairs)
     func told(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in

@@ -138,7 +138,7 @@ struct ReloadTests {
         }
     }
 
-    @Test("flags of the launch hold over each reload's file", arguments: Setting.one)
+    @Test("launch flags still override the config file after each reload", arguments: Setting.one)
     func flags(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             let config = try mesh.write(Nginx.workload(mesh, accepts: ["client"]), to: "web.yaml")
@@ -162,7 +162,7 @@ struct ReloadTests {
         }
     }
 
-    @Test("what only a new start can change is refused by reload", arguments: Setting.one)
+    @Test("reload refuses a change that needs a restart", arguments: Setting.one)
     func fixed(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             let file = try mesh.write("mesh: 1\nworkload: w\nnamespace: one\n", to: "w.yaml")

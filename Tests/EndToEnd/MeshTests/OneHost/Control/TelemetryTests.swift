@@ -92,7 +92,7 @@ struct TelemetryTests {
         }
     }
 
-    @Test("a collector that isn't there costs flows nothing", arguments: Setting.one)
+    @Test("an unreachable collector causes a warning, and doesn't affect flows", arguments: Setting.one)
     func absent(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             let options = ["--otlp", "http://127.0.0.1:1"]

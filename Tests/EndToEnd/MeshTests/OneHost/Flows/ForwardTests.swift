@@ -18,7 +18,7 @@ struct ForwardTests {
     }
 
     @Test(
-        "a browser's port leads to a server that accepts this user, until Ctrl-C, and leaves nothing behind",
+        "mesh forward connects a local port to a server that accepts this user, and cleans up on Ctrl-C",
         arguments: Setting.pairs)
     func page(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
@@ -75,7 +75,9 @@ struct ForwardTests {
         }
     }
 
-    @Test("what can't be had is refused with its reason, at the start and later", arguments: Setting.one)
+    @Test(
+        "mesh forward reports why a port is denied or unavailable, at startup and later",
+        arguments: Setting.one)
     func refused(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             func config(_ accepts: String) throws -> String {

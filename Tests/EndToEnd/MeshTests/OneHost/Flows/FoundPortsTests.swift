@@ -8,7 +8,7 @@ import Testing
 @Suite(.scheduled)
 struct FoundPortsTests {
     @Test(
-        "accepts alone is enough: ports are found as they open, but for those on loopback",
+        "with only accepts set, listening ports are detected as they open, except on loopback",
         arguments: Setting.all)
     func found(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in

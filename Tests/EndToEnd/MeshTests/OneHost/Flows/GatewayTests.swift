@@ -69,7 +69,7 @@ struct GatewayTests {
     }
 
     @Test(
-        "the program sees the clients of a host's gateway, by TCP and UDP, and believes no other caller",
+        "a program sees the addresses of the gateway's TCP and UDP clients, and no other caller can claim one",
         arguments: Setting.pairs)
     func clients(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in

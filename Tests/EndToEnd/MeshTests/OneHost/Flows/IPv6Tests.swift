@@ -7,7 +7,9 @@ import Testing
 
 @Suite(.scheduled)
 struct IPv6Tests {
-    @Test("a name has an IPv6 address, which has the name", arguments: Setting.onVeth)
+    @Test(
+        "a workload's name resolves to an IPv6 address, and that address back to the name",
+        arguments: Setting.onVeth)
     func names(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             try Skip.unlessInstalled("dig")
@@ -127,7 +129,7 @@ struct IPv6Tests {
     }
 
     @Test(
-        "what isn't offered is refused, and nothing leads out of the domain's network",
+        "IPv6 connections to unserved ports and to addresses outside the domain's network are refused",
         arguments: Setting.onVeth)
     func refusals(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in

@@ -83,7 +83,8 @@ struct InstanceTests {
     }
 
     @Test(
-        "an address is reached by runs that never ask for its name, three at once", arguments: Setting.pairs)
+        "three concurrent launches reach a callee by its address without resolving its name",
+        arguments: Setting.pairs)
     func addressBeforeName(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             let server = try mesh.launch(

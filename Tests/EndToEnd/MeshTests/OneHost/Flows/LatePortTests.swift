@@ -33,7 +33,7 @@ struct LatePortTests {
         """
 
     @Test(
-        "a program that takes one connection has its caller's, whoever was refused before",
+        "a server that accepts only one connection gets the real caller's, even after earlier refusals",
         arguments: Setting.pairs)
     func oneConnection(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
@@ -99,7 +99,8 @@ struct LatePortTests {
         """
 
     @Test(
-        "a port that has just been opened is reached by whoever is told of it", arguments: Setting.otherPairs)
+        "a newly opened port is reachable as soon as the server announces it to its client",
+        arguments: Setting.otherPairs)
     func newPorts(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             let worker = try mesh.launch(

@@ -74,7 +74,8 @@ struct NameTests {
         }
     }
 
-    @Test("one's own name is one's own address, in hosts and in the name service", arguments: Setting.all)
+    @Test(
+        "a workload's own name resolves to its own address, in /etc/hosts and by DNS", arguments: Setting.all)
     func ownName(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             try Skip.unlessInstalled("dig", "socat")
@@ -116,7 +117,7 @@ struct NameTests {
     }
 
     @Test(
-        "whoever names no port is told from the first connection on that nobody listens",
+        "a call without a port is refused from the first connection on if the callee isn't listening",
         arguments: Setting.all)
     func notListening(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in

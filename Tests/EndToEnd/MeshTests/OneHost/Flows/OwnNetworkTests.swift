@@ -61,7 +61,9 @@ struct OwnNetworkTests {
         }
     }
 
-    @Test("a caller sends from one port to several of a range, and to none beyond", arguments: Setting.pairs)
+    @Test(
+        "one UDP socket reaches several ports of a served range, and none outside it",
+        arguments: Setting.pairs)
     func range(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             let echo = """
@@ -136,7 +138,7 @@ struct OwnNetworkTests {
     }
 
     @Test(
-        "eth0 leads to the peers, of which those answer ping that run and accept the caller",
+        "peers are reachable through eth0, and answer ping only if they run and accept the caller",
         arguments: Setting.otherPairs)
     func pings(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in

@@ -8,7 +8,7 @@ import Testing
 @Suite(.scheduled)
 struct SplitTests {
     @Test(
-        "shares hold to a percent, and a version's name leads to it alone",
+        "a traffic split keeps to its percentages, and a version's name reaches only that version",
         arguments: Effort.first(of: Setting.pairs))
     func split(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in

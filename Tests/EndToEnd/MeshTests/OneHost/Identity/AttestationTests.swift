@@ -14,7 +14,7 @@ struct AttestationTests {
     }
 
     @Test(
-        "the digest is that of what runs, though its file is replaced or gone, and its sidecar another",
+        "the attested digest stays that of the running program when its file or its sidecar is replaced",
         arguments: Setting.pairs)
     func replaced(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
@@ -49,7 +49,8 @@ struct AttestationTests {
     }
 
     @Test(
-        "a script's digest is its own, and its interpreter is named with that one's", arguments: Setting.one)
+        "a script is attested with its own digest, and with its interpreter's path and digest",
+        arguments: Setting.one)
     func script(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             let script = try mesh.write(

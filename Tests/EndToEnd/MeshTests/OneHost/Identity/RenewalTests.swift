@@ -61,7 +61,7 @@ struct RenewalTests {
     }
 
     @Test(
-        "a leaf that can't be renewed is said everywhere, and its end cuts every flow, busy or idle",
+        "an overdue leaf renewal shows in metrics, check and logs, and expiry cuts every flow, busy or idle",
         arguments: Effort.first(of: Setting.otherPairs))
     func missed(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
@@ -104,7 +104,9 @@ struct RenewalTests {
         return try await mesh.host("curl", "-sS", "--unix-socket", socket, "http://sidecar/metrics").output
     }
 
-    @Test("a stage that would cut somebody is refused, and says whom", arguments: Setting.one)
+    @Test(
+        "a root rotation stage that would cut off a workload is refused, and names that workload",
+        arguments: Setting.one)
     func rehearsal(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             let (_, client) = try await mesh.holders(leafSeconds: 3600)

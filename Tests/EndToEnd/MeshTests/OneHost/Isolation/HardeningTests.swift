@@ -13,7 +13,7 @@ struct HardeningTests {
     /// CAP_DAC_READ_SEARCH, CAP_NET_BIND_SERVICE and CAP_SYS_PTRACE, of root's alone.
     private static let nodeRights: UInt64 = 1 << 2 | 1 << 10 | 1 << 19
 
-    @Test("every process of a running mesh is closed in, on all its threads", arguments: Setting.all)
+    @Test("every thread of the sidecar, stack, node and issuer is confined", arguments: Setting.all)
     func closedIn(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             // Something for the TAP, so that the user-space stack starts.

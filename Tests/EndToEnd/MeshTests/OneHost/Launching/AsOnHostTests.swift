@@ -66,7 +66,7 @@ struct AsOnHostTests {
     }
 
     @Test(
-        "a command has the session's agent, and a named workload hears of the flag once it asks",
+        "an unnamed command can use the session's ssh-agent, and a named workload that tries is told to add --socket",
         arguments: Setting.onVeth)
     func agent(_ setting: Setting) async throws {
         try Skip.unlessInstalled("ssh-agent")
@@ -93,7 +93,7 @@ struct AsOnHostTests {
         }
     }
 
-    @Test("helpers that end after their program bring no advice", arguments: Setting.one)
+    @Test("helper processes that exit shortly after their program cause no warning", arguments: Setting.one)
     func helpers(_ setting: Setting) async throws {
         try Skip.unlessInstalled("ssh-agent")
         try await Mesh.with(setting) { mesh in
@@ -123,7 +123,7 @@ struct AsOnHostTests {
     }
 
     @Test(
-        "a long home directory with an ü serves, also once the session's directory is gone",
+        "a long, non-ASCII home directory works, even after the session's runtime directory is removed",
         arguments: Setting.one)
     func home(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in

@@ -6,9 +6,9 @@ import Testing
 
 @testable import Harness
 
-@Suite("The node is always somebody's business", .scheduled)
+@Suite("Recovery from the node's exit", .scheduled)
 struct NodeEndTests {
-    @Test("a launch works at whichever of its moments the node is killed", arguments: Setting.one)
+    @Test("a launch succeeds no matter when during its start the node is killed", arguments: Setting.one)
     func duringLaunches(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             #expect(try await mesh.run(command: ["true"]).isSuccess)
@@ -25,7 +25,7 @@ struct NodeEndTests {
     }
 
     @Test(
-        "after the node's end a workload that runs reaches a callee that it hasn't met, though nobody launches",
+        "a killed node is restarted without a new launch, so a running workload reaches a new callee",
         arguments: Setting.one)
     func whileNobodyLaunches(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
@@ -46,7 +46,9 @@ struct NodeEndTests {
         }
     }
 
-    @Test("the node has nothing of the launch that started it", arguments: Setting.onVeth)
+    @Test(
+        "the node doesn't inherit the environment or limits of the launch that started it",
+        arguments: Setting.onVeth)
     func ownCircumstances(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             let poor = "ulimit -n 100; ulimit -t 1000; umask 077; exec nice -n 15 mesh-launch -- true"

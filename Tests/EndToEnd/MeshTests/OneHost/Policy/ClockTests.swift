@@ -8,7 +8,7 @@ import Testing
 @Suite("A clock that is set back", .scheduled)
 struct ClockTests {
     @Test(
-        "a day back, nothing that was decided changes, what is new is refused with its reason, and a policy cuts",
+        "with the clock a day back, open flows continue, new requests are refused with a reason, and a policy still cuts",
         arguments: Setting.one)
     func dayBack(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in

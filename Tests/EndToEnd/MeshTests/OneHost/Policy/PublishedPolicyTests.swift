@@ -18,7 +18,7 @@ struct PublishedPolicyTests {
     }
 
     @Test(
-        "what a policy denies to clients from outside is shut, of one instance and of several",
+        "a policy that denies outside clients blocks a published port, with one instance or several",
         arguments: [1, 2])
     func shut(instances: Int) async throws {
         try await Mesh.with(Setting.all[0]) { mesh in

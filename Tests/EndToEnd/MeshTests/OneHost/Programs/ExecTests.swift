@@ -9,7 +9,7 @@ import Testing
 @Suite(.scheduled)
 struct ExecTests {
     @Test(
-        "a program by order is where the workload is, has what it has, and gets no further",
+        "a program started by mesh exec has the workload's namespaces, environment and privileges, and no more",
         arguments: Setting.all)
     func place(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
@@ -91,7 +91,9 @@ struct ExecTests {
         }
     }
 
-    @Test("a terminal of its own has size, keys and job control", arguments: Setting.otherPairs)
+    @Test(
+        "mesh exec -it provides a terminal with window size, control keys and job control",
+        arguments: Setting.otherPairs)
     func terminal(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             let web = try mesh.launch("web", command: ["sleep", "1000"])
@@ -127,7 +129,8 @@ struct ExecTests {
     }
 
     @Test(
-        "of several instances the first is taken, and an end of the workload is told", arguments: Setting.one
+        "mesh exec picks the first of several instances, and reports when the workload exits",
+        arguments: Setting.one
     )
     func instances(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in

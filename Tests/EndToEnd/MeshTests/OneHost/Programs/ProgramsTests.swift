@@ -62,7 +62,9 @@ struct ProgramsTests {
         }
     }
 
-    @Test("the workload ends as its file says, and a signal is every program's", arguments: Setting.one)
+    @Test(
+        "a multi-program workload exits with the program named in ends:, and a signal reaches every program",
+        arguments: Setting.one)
     func ends(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             let file = try config(

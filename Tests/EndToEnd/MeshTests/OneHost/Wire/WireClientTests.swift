@@ -11,7 +11,9 @@ struct WireClientTests {
         .appending(path: "../../../../Conformance/WireClient/client.py").standardized.path(
             percentEncoded: false)
 
-    @Test("a client made from the page on the wire gets a page, and a name that isn't accepted a refusal")
+    @Test(
+        "a client written from the wire protocol docs fetches a page, and is refused under an unaccepted name"
+    )
     func fetches() async throws {
         try await Mesh.with(Setting(.veth, .ordinary)) { mesh in
             try Skip.unlessPython("cryptography")

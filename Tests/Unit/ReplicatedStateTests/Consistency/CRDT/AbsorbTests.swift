@@ -18,7 +18,9 @@ import Testing
         }
     }
 
-    @Test("make the delta that they would have made at its end", arguments: 1...20 as ClosedRange<UInt64>)
+    @Test(
+        "absorbing strings early gives the same delta as committing them at the end of the turn",
+        arguments: 1...20 as ClosedRange<UInt64>)
     func makeTheSameDelta(seed: UInt64) throws {
         var dice = CommandRandom(seed: seed)
         var (early, late) = (ModelReplica(1), ModelReplica(1))
@@ -43,7 +45,7 @@ import Testing
         #expect(other.store.stateHash() == early.store.stateHash())
     }
 
-    @Test("are as many as a megabyte holds; the others wait for the turn's end")
+    @Test("at most a megabyte is absorbed, and the rest waits for the end of the turn")
     func areBounded() {
         var replica = ModelReplica(1)
         let value = ByteString([UInt8](repeating: 1, count: 1 << 19))
@@ -54,7 +56,7 @@ import Testing
         #expect(isAny && replica.store.keyCount == 3)
     }
 
-    @Test("stay behind what can't be absorbed")
+    @Test("a string isn't absorbed ahead of an earlier mutation that can't be absorbed")
     func keepTheirOrder() {
         var replica = ModelReplica(1)
         var waiting: [Mutation] = [.setString("a", "1"), .delete("a"), .setString("a", "2")]

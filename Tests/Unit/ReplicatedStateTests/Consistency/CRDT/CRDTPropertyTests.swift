@@ -2,9 +2,11 @@ import Testing
 
 @testable import ReplicatedState
 
-@Suite("Replicas that have seen the same are the same")
+@Suite("Convergence of replicas")
 struct CRDTPropertyTests {
-    @Test("for any history, order and doubling", arguments: RandomCommands.Subject.allCases)
+    @Test(
+        "replicas converge under any history, delivery order and duplication",
+        arguments: RandomCommands.Subject.allCases)
     func convergence(subject: RandomCommands.Subject) throws {
         for seed in 0..<UInt64(60) {
             var history = RandomHistory(seed: seed, subject)
@@ -15,7 +17,7 @@ struct CRDTPropertyTests {
     }
 
     @Test(
-        "and a defect on purpose is noticed",
+        "the convergence check detects injected defects",
         arguments: [ReplicatedStore.Mutant.ignoresDependencies, .removesUnseen])
     func mutants(mutant: ReplicatedStore.Mutant) throws {
         let isNoticed = (0..<UInt64(40)).contains { seed in

@@ -2,9 +2,9 @@ import Testing
 
 @testable import ReplicatedState
 
-@Suite("What another replica says can be refused")
+@Suite("Refusals of another replica's messages")
 struct GossipRefusalTests {
-    @Test("a change of a clock that is an hour ahead, by name, until the clocks agree; nothing is lost")
+    @Test("a change from a clock an hour ahead is refused until the clocks agree, and isn't lost")
     func ahead() {
         var network = ModelNetwork(3)
         network.deliver()
@@ -26,7 +26,8 @@ struct GossipRefusalTests {
     }
 
     @Test(
-        "and a clock at the bound is followed, one millisecond beyond it not", arguments: [300_000, 300_001])
+        "a clock exactly at the skew bound is accepted, and one a millisecond beyond it is refused",
+        arguments: [300_000, 300_001])
     func bound(ahead: Int64) {
         var network = ModelNetwork(2)
         network.deliver()
@@ -53,7 +54,7 @@ struct GossipRefusalTests {
         #expect(network.refusals == [])
     }
 
-    @Test("a whole state of a clock that is an hour ahead, too")
+    @Test("a state transfer from a clock an hour ahead is refused until the clocks agree")
     func wholeState() {
         var network = ModelNetwork(2)
         network.deliver()
@@ -73,7 +74,7 @@ struct GossipRefusalTests {
         #expect(network.isConverged)
     }
 
-    @Test("a replica of another group, and of none")
+    @Test("a replica of another group, or of no group, is refused")
     func group() {
         let groups = [1, 1, 2].map { StateGroup([UInt8](repeating: $0, count: 16)) }
         for other in [groups[2], nil] {
@@ -89,7 +90,7 @@ struct GossipRefusalTests {
         }
     }
 
-    @Test("what the log says of a refusal names the value, and is words")
+    @Test("each refusal's log message is readable text that includes the offending value")
     func words() {
         let replica = ReplicaID(hash: 0xABCD, epoch: 7)
         let refusals: [(GossipRefusal, String)] = [

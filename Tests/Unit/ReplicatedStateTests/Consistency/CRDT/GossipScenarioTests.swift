@@ -210,12 +210,12 @@ extension ModelReplica {
     }
 }
 
-@Suite("Replicas that crash, join and leave lose nothing and come to agree")
+@Suite("Replicas that crash, join and leave")
 struct GossipScenarioTests {
     private static let seeds: ClosedRange<UInt64> =
         ProcessInfo.processInfo.environment["MESH_TEST_LONG"] == nil ? 1...60 : 1...3_000
 
-    @Test("whatever the seed")
+    @Test("replicas converge without loss for every seed")
     func scenarios() throws {
         var reimports = 0
         for seed in GossipScenarioTests.seeds {
@@ -258,7 +258,7 @@ struct GossipScenarioTests {
     }
 
     @Test(
-        "and a defect on purpose is noticed",
+        "the scenarios detect injected defects",
         arguments: [
             ReplicatedStore.Mutant.ignoresDependencies, .removesUnseen, .advancesEarly, .sealsAlone,
             .retiresEarly,
@@ -273,7 +273,7 @@ struct GossipScenarioTests {
         #expect(isNoticed)
     }
 
-    @Test("and the same way each time")
+    @Test("a scenario is deterministic for its seed")
     func determinism() throws {
         for seed in UInt64(1)...5 {
             var (one, other) = (try GossipScenario(seed: seed), try GossipScenario(seed: seed))

@@ -4,7 +4,7 @@ import Testing
 @testable import ReplicatedState
 
 /// Replica 1 sends changes only to replica 2, which the others don't know, and then loses them. Replica 0 seals its epoch.
-@Suite("Changes that a seal has missed reach all replicas")
+@Suite("Changes that a seal has missed")
 struct MissedChangeTests {
     private static let origin = ReplicaID(hash: 2, epoch: 1)
 
@@ -66,7 +66,7 @@ struct MissedChangeTests {
         #expect(store.counter(of: store.replica) == 0)
     }
 
-    @Test("a removal, which leaves no value of its origin", arguments: Memory.allCases)
+    @Test("a deletion that a seal missed reaches all replicas", arguments: Memory.allCases)
     func removal(_ memory: Memory) throws {
         var network: ModelNetwork = try history(memory, late: [.delete("shared")])
         heal(&network)
@@ -74,7 +74,9 @@ struct MissedChangeTests {
         #expect(network.doubtful == [])
     }
 
-    @Test("values, which are reported if the others might have deleted them", arguments: Memory.allCases)
+    @Test(
+        "values that a seal missed reach all replicas, and are reported if they might have been deleted",
+        arguments: Memory.allCases)
     func values(_ memory: Memory) throws {
         var network: ModelNetwork = try history(
             memory, late: [.setString("late", "v"), .addToString("sum", 2)])
@@ -86,7 +88,7 @@ struct MissedChangeTests {
         #expect(network.doubtful == (memory == .forgotten ? [report] : []))
     }
 
-    @Test("a removal that didn't know of them leaves them", arguments: Memory.allCases)
+    @Test("a concurrent deletion doesn't remove values that a seal missed", arguments: Memory.allCases)
     func concurrentRemoval(_ memory: Memory) throws {
         var network: ModelNetwork = try history(memory, late: [.addMember("set", "late")])
         network.write(3, .addMember("set", "removed"))

@@ -3,7 +3,7 @@ import Testing
 @testable import Primitives
 @testable import ReplicatedState
 
-@Suite("A state that is rewritten")
+@Suite("Reimported states")
 struct RenewedStateTests {
     private static let name = [UInt8](repeating: 9, count: 16)
 
@@ -25,7 +25,8 @@ struct RenewedStateTests {
         return replica
     }
 
-    @Test("is taken by replicas that refuse the one it was, with all that it shows and nothing else of it")
+    @Test(
+        "a reimported state is accepted by replicas that refused the original, and has only its visible data")
     func startAtBoot() throws {
         var network = ModelNetwork(4)
         network.write(3, .setString("k", "v"))
@@ -67,7 +68,9 @@ struct RenewedStateTests {
         }
     }
 
-    @Test("adds nothing to what the others have, and leaves it as it is there", arguments: [true, false])
+    @Test(
+        "a reimported state neither duplicates nor overwrites data that the other replicas have",
+        arguments: [true, false])
     func others(hasTheirLog: Bool) throws {
         var network = ModelNetwork(3)
         network.deliver()
@@ -110,7 +113,7 @@ struct RenewedStateTests {
         }
     }
 
-    @Test("what can't be read is said, and never a state that is half there")
+    @Test("reimporting a truncated state fails instead of giving a partial state")
     func unreadable() throws {
         var source = ModelReplica(1)
         _ = source.run([.setString("k", "v"), .setString("l", "w")])

@@ -4,9 +4,9 @@ import Testing
 @testable import Primitives
 @testable import ReplicatedState
 
-@Suite("Replicas that left are forgotten")
+@Suite("Forgetting replicas that left")
 struct SealTests {
-    @Test("the epochs before the last, however often a replica starts", arguments: 0..<UInt64(4))
+    @Test("a replica's earlier epochs are forgotten, however often it restarts", arguments: 0..<UInt64(4))
     func restarts(seed: UInt64) throws {
         var network = ModelNetwork(3, seed: seed)
         var commands = RandomCommands(numbers: SeededNumbers(state: seed), subject: .everything)
@@ -28,7 +28,7 @@ struct SealTests {
     }
 
     @Test(
-        "and what a crash took from a replica's disk comes back from the others first",
+        "changes that a crash took from a replica's disk are recovered from its peers before the epoch is sealed",
         arguments: 0..<UInt64(8))
     func unclean(seed: UInt64) throws {
         var network = ModelNetwork(3, seed: seed)
@@ -55,7 +55,7 @@ struct SealTests {
         #expect(network.replicas.allSatisfy { $0.store.version.entries.count == 3 })
     }
 
-    @Test("and one whose disk has lost what it had seen of them removes only what it still knew")
+    @Test("a deletion by a replica with a reverted disk removes only the values that it still knew")
     func removalFromThePast() throws {
         var network = ModelNetwork(2)
         network.write(0, .setField("h", field: "known", "1"))
@@ -79,7 +79,7 @@ struct SealTests {
         }
     }
 
-    @Test("and what waited for changes that are lost ends with its origin")
+    @Test("a delta that depends on lost changes is discarded along with its origin")
     func lostWhileWaiting() throws {
         var network = ModelNetwork(2)
         network.write(0, .addMember("s", "a"))
@@ -104,7 +104,7 @@ struct SealTests {
         }
     }
 
-    @Test("those that won't come back, once somebody has said so", arguments: 0..<UInt64(4))
+    @Test("replicas that are declared gone are forgotten", arguments: 0..<UInt64(4))
     func removal(seed: UInt64) {
         var network = ModelNetwork(4, seed: seed)
         var commands = RandomCommands(numbers: SeededNumbers(state: seed), subject: .everything)
@@ -134,7 +134,7 @@ struct SealTests {
         }
     }
 
-    @Test("and one of them that comes back is refused")
+    @Test("a forgotten replica that returns is refused")
     func startAtBoot() {
         var network = ModelNetwork(4)
         network.write(3, .setString("k", "v"))
@@ -163,7 +163,7 @@ struct SealTests {
         }
     }
 
-    @Test("but not while a live replica may know more of them")
+    @Test("a departed replica isn't forgotten while a live replica may hold more of its changes")
     func absence() {
         var network = ModelNetwork(3)
         network.deliver()
@@ -186,7 +186,7 @@ struct SealTests {
 }
 
 extension SealTests {
-    @Test("two with one name, as a directory and its copy, take nothing of each other, and both say so")
+    @Test("two replicas with one name, such as a directory and its copy, refuse each other's changes")
     func namesakes() throws {
         var network = ModelNetwork(3)
         network.deliver()
@@ -205,7 +205,7 @@ extension SealTests {
         #expect(one.map(\.refuses) == [false, true] && other.map(\.refuses) == [true, false])
     }
 
-    @Test("what waits of a replica that left isn't joined after all have said what they have")
+    @Test("a departed replica's buffered delta isn't applied once all replicas have reported what they hold")
     func lateDelta() throws {
         var network = ModelNetwork(3)
         network.deliver()

@@ -42,7 +42,7 @@ struct StateFuzzTests {
         return bytes
     }
 
-    @Test("changed messages of a transfer, too", arguments: 0..<UInt64(4))
+    @Test("mutated messages of a state transfer cause refusals, and no crash", arguments: 0..<UInt64(4))
     func messages(seed: UInt64) {
         var network = ModelNetwork(3, seed: seed)
         network.deliver()

@@ -3,9 +3,11 @@ import Testing
 
 @testable import ReplicatedState
 
-@Suite("A whole state is taken over")
+@Suite("State transfers")
 struct StateTransferTests {
-    @Test("by a replica whom the logs can't help, with what it has written itself", arguments: 0..<UInt64(6))
+    @Test(
+        "replicas whose logs no longer suffice converge by state transfer, including their own writes",
+        arguments: 0..<UInt64(6))
     func transfer(seed: UInt64) {
         var network = ModelNetwork(3, seed: seed)
         network.deliver()
@@ -30,7 +32,9 @@ struct StateTransferTests {
         #expect(network.replicas.contains { $0.store.statistics.reconciliations > 0 })
     }
 
-    @Test("though both sides go on writing, and messages are lost", arguments: 0..<UInt64(20))
+    @Test(
+        "state transfers converge while both sides keep writing and messages are lost",
+        arguments: 0..<UInt64(20))
     func writing(seed: UInt64) {
         var network = ModelNetwork(3, seed: seed)
         network.deliver()
@@ -58,7 +62,7 @@ struct StateTransferTests {
         #expect(network.replicas.contains { $0.store.statistics.reconciliations > 0 })
     }
 
-    @Test("of which only what differs is sent")
+    @Test("a state transfer sends little more than the differences")
     func difference() {
         var network = ModelNetwork(2)
         for key in 0..<20_000 { network.replicas[0].run(.setString(ByteString("key:\(key)"), "some value")) }
@@ -83,7 +87,7 @@ struct StateTransferTests {
         #expect(network.replicas[0].store.statistics.reconciliations == 1)
     }
 
-    @Test("by one who has nothing yet, in one pass")
+    @Test("an empty replica gets the whole state in one transfer")
     func lateJoin() {
         var network = ModelNetwork(3)
         network.parts = [0, 0, 1]
@@ -96,7 +100,7 @@ struct StateTransferTests {
         #expect(network.replicas[2].store.statistics.reconciliations == 1)
     }
 
-    @Test("and a counter that came to nothing isn't one that was removed")
+    @Test("a counter that sums to zero hashes differently from a deleted one")
     func emptyCounter() {
         var network = ModelNetwork(3)
         network.write(0, .addToString("k", 1))
@@ -110,7 +114,7 @@ struct StateTransferTests {
         #expect(ranges[1].hash(of: .whole) != ranges[2].hash(of: .whole))
     }
 
-    @Test("and a vector that is taken over too early is noticed")
+    @Test("adopting a version vector too early is detected as a defect")
     func early() throws {
         let isNoticed = try (0..<UInt64(40)).contains { seed in
             var history = RandomHistory(seed: seed, .everything)
@@ -125,7 +129,7 @@ struct StateTransferTests {
         #expect(isNoticed)
     }
 
-    @Test("by a store from its snapshot, which goes on under a new epoch")
+    @Test("a store restored from its snapshot has the same state, and continues under a new epoch")
     func restore() throws {
         var history = RandomHistory(seed: 5, .everything)
         try history.run(steps: 200)
