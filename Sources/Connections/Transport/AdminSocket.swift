@@ -1,4 +1,4 @@
-// HTTP/1.1 on a unix socket that only its owner can open: how operators reach one process of the mesh.
+// An HTTP/1.1 server on a Unix socket that only its owner can open. Operators use it to query and control a mesh process.
 
 import Glibc
 import NIOCore
@@ -10,7 +10,7 @@ import SystemIO
 package struct AdminRequest: Sendable {
     package enum Method: Hashable, Sendable { case get, post }
     package var method: Method
-    /// Without the query.
+    /// The request's path, without the query string.
     package var path: String
     package var body: [UInt8]
 
@@ -46,10 +46,10 @@ package struct AdminResponse: Sendable {
     }
 }
 
-/// Answers requests on `path` by a function that runs on the event loop.
+/// An HTTP server on a Unix socket, which answers requests with a closure that runs on the event loop.
 package final class AdminSocket {
     package typealias Responder = (AdminRequest) -> AdminResponse
-    /// Answers when it can, once, on the loop.
+    /// A request handler that may respond asynchronously. It must call its callback exactly once, on the event loop.
     package typealias PatientResponder = (AdminRequest, @escaping (AdminResponse) -> Void) -> Void
 
     private let path: String
@@ -60,15 +60,15 @@ package final class AdminSocket {
         self.channel = channel
     }
 
-    /// Opens the socket with mode 0600; one of that name from an earlier process is replaced. Must be
-    /// called on `loop`, where `respond` runs too.
+    /// Opens the socket with mode 0600, replacing any socket that an earlier process left at `path`. Must be called on `loop`,
+    /// where `respond` also runs.
     package static func open(
         path: String, on loop: any EventLoop, respond: @escaping Responder
     ) throws(SystemError) -> EventLoopFuture<AdminSocket> {
         try open(path: path, on: loop, answer: { request, answer in answer(respond(request)) })
     }
 
-    /// The same, for answers that take time.
+    /// Opens the socket with a handler that responds asynchronously.
     package static func open(
         path: String, on loop: any EventLoop, answer respond: @escaping PatientResponder
     ) throws(SystemError) -> EventLoopFuture<AdminSocket> {
@@ -144,7 +144,7 @@ private final class AdminHandler: ChannelInboundHandler, RemovableChannelHandler
             restartIdleTimer(context)
             guard let head else { return }
             self.head = nil
-            // The client may be gone by then: a write to a closed channel does no harm.
+            // The client may have disconnected by the time the response is ready, which is harmless.
             let (channel, context) = (context.channel, context)
             answer(head) { [self] response in
                 guard channel.isActive else { return }
@@ -188,7 +188,7 @@ private final class AdminHandler: ChannelInboundHandler, RemovableChannelHandler
         }
     }
 
-    /// A connection on which nothing happens is closed, so that forgotten ones don't use up the limit.
+    /// Restarts the timer that closes the connection after 30 idle seconds, so that abandoned connections don't exhaust the limit.
     private func restartIdleTimer(_ context: ChannelHandlerContext) {
         idle?.cancel()
         let bound = NIOLoopBound(context, eventLoop: context.eventLoop)

@@ -4,8 +4,8 @@ import Glibc
 import Workloads
 
 extension MeshPaths {
-    /// From the effective user id and this process's environment. A process inside a user namespace,
-    /// such as a sidecar, must be told its directories instead: its ids are not the host's.
+    /// Returns the paths for the effective user ID and this process's environment. A process inside a user namespace, such as a
+    /// sidecar, must be given its directories instead, because its IDs differ from the host's.
     package static func current() -> MeshPaths {
         MeshPaths(
             userID: geteuid(), home: ownHome(),
@@ -16,15 +16,15 @@ extension MeshPaths {
             isUsable: isUsable)
     }
 
-    /// Whether the directory exists, is this user's, and is nobody else's to write.
+    /// Returns whether the directory exists, is owned by this user, and isn't writable by group or others.
     private static func isUsable(_ path: String) -> Bool {
         var status = stat()
         return lstat(path, &status) == 0 && status.st_mode & S_IFMT == S_IFDIR
             && status.st_uid == geteuid() && status.st_mode & (S_IWGRP | S_IWOTH) == 0
     }
 
-    /// HOME where it is this user's own (after `sudo` or `su` it may be another's), else the home of
-    /// the user database.
+    /// Returns `$HOME` if this user owns it, which may not be so after `sudo` or `su`. Otherwise returns the home directory from
+    /// the user database, or nil if this user doesn't own that either.
     private static func ownHome() -> String? {
         if let value = getenv("HOME"), value.pointee == UInt8(ascii: "/") {
             let home = String(cString: value)

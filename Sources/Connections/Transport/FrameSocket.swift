@@ -6,13 +6,13 @@ import NIOPosix
 import Primitives
 import SystemIO
 
-/// A connection that is made again whenever it is lost: after 10 ms, then twice as long each time, up
-/// to 1 s. Everything happens on one event loop; no frame waits for a connection that isn't there.
+/// A connection that reconnects whenever it is lost, with a delay that starts at 10 ms and doubles up to 1 s by default. All work
+/// runs on one event loop. Frames aren't queued while disconnected.
 package final class FrameSocket {
     package enum Event {
         case connected
         case frame([UInt8])
-        /// The connection was lost, or couldn't be made; another attempt follows unless closed.
+        /// The connection was lost or couldn't be established. Another attempt follows, unless the socket has been closed.
         case disconnected(String)
     }
 
@@ -34,7 +34,9 @@ package final class FrameSocket {
 
     private static let delayMinimum = TimeAmount.milliseconds(10)
 
-    /// - Parameter report: called on the event loop until `close`.
+    /// Creates a client for the Unix socket at `path`.
+    ///
+    /// - Parameter report: the event handler, which is called on the event loop until `close`.
     package init(
         path: String, eventLoop: any EventLoop, delayMaximum: TimeAmount = .seconds(1),
         report: @escaping (Event) -> Void
@@ -50,7 +52,7 @@ package final class FrameSocket {
         if case .idle = state { connect() }
     }
 
-    /// False where there is no connection: the frame is dropped.
+    /// Sends a frame. Returns false and drops the frame if there is no connection.
     @discardableResult
     package func send(_ body: [UInt8]) -> Bool {
         eventLoop.preconditionInEventLoop()
@@ -71,12 +73,13 @@ package final class FrameSocket {
         }
     }
 
-    // MARK: - The connection's life
+    // MARK: - Connecting and reconnecting
 
     private func connect() {
         state = .connecting
         let bound = NIOLoopBound(self, eventLoop: eventLoop)
-        // Where a long path's directory isn't there, the attempt fails as any other.
+        // Shorten the path if it is too long for a socket address. If its directory is missing, the attempt fails and is retried
+        // as usual.
         let address = SocketPath(path)
         ClientBootstrap(group: eventLoop)
             .channelInitializer { channel in
@@ -113,7 +116,8 @@ package final class FrameSocket {
 
     fileprivate func didLose(_ reason: String) {
         switch state {
-        // A server that takes connections only to close them isn't asked every 10 ms.
+        // Reset the backoff only after a connection that lasted a second, so that a server that closes connections immediately
+        // isn't retried every 10 ms.
         case .connected where .now() - connectedAt >= .seconds(1): delay = FrameSocket.delayMinimum
         case .connecting, .connected: break
         case .idle, .waiting, .closed: return

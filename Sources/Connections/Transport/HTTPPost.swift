@@ -1,4 +1,4 @@
-// A single HTTP/1.1 request to a service of the host's network, and its answer.
+// A minimal HTTP/1.1 client that sends a single POST request to a service on the host's network.
 
 import NIOCore
 import NIOHTTP1
@@ -7,14 +7,14 @@ import Primitives
 
 package struct HTTPAnswer: Sendable {
     package var status: Int
-    /// The `Retry-After` header, where it is a number of seconds.
+    /// The value of the `Retry-After` header, if it is a number of seconds.
     package var retryAfter: UInt64?
     package var body: [UInt8] = []
 }
 
 package struct HTTPPost {
     package var address: SocketAddress
-    /// The `Host` header: `127.0.0.1:4318`.
+    /// The value of the `Host` header, such as `127.0.0.1:4318`.
     package var authority: String
     package var path: String
     package var contentType: String
@@ -30,8 +30,8 @@ package struct HTTPPost {
         self.body = body
     }
 
-    /// Over a connection of its own, which is closed behind it. To be called on the loop, where
-    /// `completion` is called too, once: with the answer, or nil where there was none within `timeout`.
+    /// Sends the request over a new connection, which is closed afterwards. Must be called on `loop`. `completion` is called once
+    /// on that loop, with the response, or with nil if none arrived within `timeout`.
     package func send(
         on loop: any EventLoop, timeout: MonotonicTime.Duration, completion: @escaping (HTTPAnswer?) -> Void
     ) {
@@ -109,6 +109,6 @@ private final class PostHandler: ChannelInboundHandler {
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) { context.close(promise: nil) }
 
-    /// A head without the end of its body is an answer, too.
+    /// Completes the request when the connection closes. A response whose head has arrived is reported even if its body is incomplete.
     func channelInactive(context: ChannelHandlerContext) { state.finish(answer) }
 }

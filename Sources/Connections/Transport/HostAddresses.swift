@@ -4,12 +4,12 @@ import NIOCore
 import Primitives
 import Workloads
 
-/// Where this host can be reached from others.
+/// Finds the IP addresses at which other hosts can reach this one.
 package enum HostAddresses {
-    /// The addresses of all devices: neither loopback nor link-local, nor the mesh's own. Those of bridges, which lead to
-    /// containers mostly, come last.
+    /// Returns the addresses of all network interfaces, except loopback, link-local and mesh addresses. Bridge addresses come
+    /// last, because they mostly lead to containers.
     ///
-    /// - Parameter isDual: also IPv6.
+    /// - Parameter isDual: whether to include IPv6 addresses.
     package static func all(isDual: Bool) -> [IPAddress] {
         guard let devices = try? System.enumerateDevices() else { return [] }
         let bridges = Set(
@@ -27,12 +27,13 @@ package enum HostAddresses {
             .sorted { order($0) < order($1) }
     }
 
-    /// Neither loopback nor link-local, which needs an interface's name.
+    /// Returns whether an IPv6 address is neither loopback nor link-local. A link-local address is unusable without an interface name.
     private static func isGlobal(_ bytes: [UInt8]) -> Bool {
         !(bytes[0] == 0xFE && bytes[1] & 0xC0 == 0x80) && !bytes.dropLast().allSatisfy { $0 == 0 }
     }
 
-    /// For a socket that listens there: on all addresses, each of them.
+    /// Returns the endpoints at which a socket listening on `endpoint` can be reached. A wildcard address expands to all of the
+    /// host's addresses.
     package static func reached(at endpoint: Endpoint) -> [Endpoint] {
         guard endpoint.address.bytes.allSatisfy({ $0 == 0 }) else { return [endpoint] }
         return all(isDual: endpoint.address.v4 == nil).map { Endpoint($0, endpoint.port) }

@@ -1,9 +1,9 @@
-// Memory that a process needs for work that comes in bursts, its start among them, and not while it waits.
+// Releases memory that a process needs only for bursts of work, including its startup, and not while it is idle.
 
 import CLinuxShims
 import NIOCore
 
-/// Gives that memory back soon after the last burst. All on one event loop.
+/// Returns unused memory to the system shortly after the last burst of work. Must be used on a single event loop.
 package final class IdleMemory {
     private static let pause = TimeAmount.seconds(1)
 

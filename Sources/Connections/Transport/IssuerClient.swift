@@ -1,15 +1,15 @@
-// Asking the host's issuer for a certificate.
+// The client that requests certificates from the host's issuer (its intermediate certificate authority).
 
 import Identity
 import NIOCore
 import Primitives
 
 package enum IssuerClientError: Error, Equatable, Sendable, CustomStringConvertible {
-    /// The issuer says no; the reason is for the user.
+    /// The issuer refused the request. The reason is meant for the user.
     case refused(String)
-    /// No answer came in time; the last thing that went wrong.
+    /// No response arrived in time. The text describes the last error.
     case unanswered(String)
-    /// The reply isn't an answer to this request.
+    /// The response is malformed or doesn't match the request.
     case malformed(String)
 
     package var description: String {
@@ -22,7 +22,7 @@ package enum IssuerClientError: Error, Equatable, Sendable, CustomStringConverti
     }
 }
 
-/// Requests to one issuer. On one event loop.
+/// Sends certificate requests to one issuer. Must be used on a single event loop.
 package final class IssuerClient {
     package typealias Completion = (Result<IssuedCertificate, IssuerClientError>) -> Void
 
@@ -30,18 +30,20 @@ package final class IssuerClient {
     private let eventLoop: any EventLoop
     private var exchanges: [ObjectIdentifier: IssuerExchange] = [:]
 
-    /// - Parameter path: `MeshPaths.issuerSocket`.
+    /// Creates a client for the issuer's Unix socket.
+    ///
+    /// - Parameter path: the socket's path, `MeshPaths.issuerSocket`.
     package init(path: String, eventLoop: any EventLoop) {
         self.path = path
         self.eventLoop = eventLoop
     }
 
-    /// Connects, asks, and asks again until there is an answer or the time is over: the node may be
-    /// just starting, or be replaced.
+    /// Requests a certificate, and retries until a response arrives or `timeout` expires, because the node may be starting or
+    /// restarting.
     ///
     /// - Parameters:
-    ///   - key: the pair of the request's signing key.
-    ///   - completion: called once, on the event loop; never after `close`.
+    ///   - key: the key pair of the request's signing key.
+    ///   - completion: called once on the event loop, but never after `close`.
     package func request(
         _ request: IssuerRequest, signedBy key: SigningKeyPair, timeout: TimeAmount = .seconds(10),
         completion: @escaping Completion
@@ -60,7 +62,7 @@ package final class IssuerClient {
     }
 }
 
-/// A single request, and a connection for its answer.
+/// A single certificate request, and the connection on which its response is awaited.
 private final class IssuerExchange {
     private let request: IssuerRequest
     private let signed: [UInt8]

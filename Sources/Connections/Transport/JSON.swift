@@ -1,8 +1,8 @@
-// JSON (RFC 8259) written as it comes, without a tree: records, admin answers.
+// A streaming JSON (RFC 8259) writer that builds no tree. Used for flow records and admin responses.
 
 import Primitives
 
-/// Writes one JSON value. Commas and colons come by themselves; the caller balances begin and end.
+/// Writes one JSON value. Commas and colons are inserted automatically.
 package struct JSONWriter: Sendable {
     package private(set) var bytes: [UInt8] = []
     /// Whether the next value follows another one in its object or array.
@@ -10,10 +10,12 @@ package struct JSONWriter: Sendable {
 
     package init() {}
 
-    /// - Parameter capacity: bytes that are expected.
+    /// Creates a writer with reserved storage.
+    ///
+    /// - Parameter capacity: the expected output size in bytes.
     package init(capacity: Int) { bytes.reserveCapacity(capacity) }
 
-    /// Ends a line: what follows is a value of its own, as in JSON Lines.
+    /// Appends a newline and starts a new top-level value, as in JSON Lines.
     package mutating func endLine() {
         bytes.append(UInt8(ascii: "\n"))
         needsComma = false
@@ -21,7 +23,7 @@ package struct JSONWriter: Sendable {
 
     package var text: String { String(decoding: bytes, as: UTF8.self) }
 
-    // MARK: Structures
+    // MARK: Objects and arrays
 
     package mutating func object(_ body: (inout JSONWriter) -> Void) {
         enclosed(UInt8(ascii: "{"), UInt8(ascii: "}"), body)
@@ -73,7 +75,7 @@ package struct JSONWriter: Sendable {
         array(items, body)
     }
 
-    /// Bytes in lower-case hexadecimal, or null.
+    /// Writes a member whose value is the bytes in lowercase hexadecimal, or null.
     package mutating func member(_ key: StaticString, hex: [UInt8]?) {
         name(key)
         if let hex { value(hex: hex) } else { null() }
@@ -84,7 +86,9 @@ package struct JSONWriter: Sendable {
         array(strings) { $0.value($1) }
     }
 
-    /// - Parameter key: needs no escapes.
+    /// Writes a member's key and the colon.
+    ///
+    /// - Parameter key: a key that needs no escaping.
     private mutating func name(_ key: StaticString) {
         append(atMost: key.utf8CodeUnitCount + 3) { text in
             let end = key.utf8CodeUnitCount &+ 1
@@ -119,7 +123,7 @@ package struct JSONWriter: Sendable {
         literal(String(number))
     }
 
-    /// The type of most numbers of a flow's record, which so need no generic code.
+    /// Writes a `UInt64` member. This overload avoids generic code for the type of most numbers in a flow record.
     package mutating func member(_ key: StaticString, _ value: UInt64) {
         name(key)
         append(atMost: UInt64.digitsMaximum) {
@@ -144,7 +148,7 @@ package struct JSONWriter: Sendable {
 
     private static var mark: UInt8 { UInt8(ascii: "\"") }
 
-    /// Appends a comma if one is due, and what `write` puts together, in one step. `write` returns its length.
+    /// Appends a comma if needed, followed by the output of `write`, in one step. `write` returns the number of bytes that it wrote.
     @inline(__always)
     private mutating func append(atMost count: Int, _ write: (UnsafeMutablePointer<UInt8>) -> Int) {
         withUnsafeTemporaryAllocation(of: UInt8.self, capacity: count + 1) { room in
@@ -166,11 +170,11 @@ package struct JSONWriter: Sendable {
         text.withUTF8 { quote($0) }
     }
 
-    /// Nearly no text has anything to escape, so it is looked for first.
+    /// Appends `text` as a quoted JSON string. The text is first scanned for bytes that need escaping, because almost no text has any.
     private mutating func quote(_ text: UnsafeBufferPointer<UInt8>) {
         bytes.append(UInt8(ascii: "\""))
         defer { bytes.append(UInt8(ascii: "\"")) }
-        // Without an early exit the compiler checks many bytes at once.
+        // Scan without an early exit, so that the compiler can vectorize the loop.
         let found = text.reduce(UInt8(0)) { $0 | (JSONWriter.isEscaped($1) ? 1 : 0) }
         guard found != 0 else { return bytes.append(contentsOf: text) }
         for byte in text { JSONWriter.isEscaped(byte) ? escape(byte) : bytes.append(byte) }

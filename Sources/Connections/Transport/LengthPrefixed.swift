@@ -4,7 +4,7 @@ import Identity
 import NIOCore
 import Primitives
 
-/// Cuts what comes into frames' bodies.
+/// Splits a byte stream into length-prefixed frames, and emits their bodies.
 package struct LengthPrefixedDecoder: ByteToMessageDecoder {
     package typealias InboundOut = [UInt8]
 
@@ -25,7 +25,7 @@ package struct LengthPrefixedDecoder: ByteToMessageDecoder {
         return .continue
     }
 
-    /// An unfinished frame is of no use once the peer has closed.
+    /// Decodes the remaining complete frames after the peer has closed. A trailing partial frame is discarded.
     package mutating func decodeLast(
         context: ChannelHandlerContext, buffer: inout ByteBuffer, seenEOF: Bool
     ) throws -> DecodingState {
@@ -34,7 +34,7 @@ package struct LengthPrefixedDecoder: ByteToMessageDecoder {
 }
 
 extension ByteBuffer {
-    /// The frame around `body`. A body past `Limits.nodeFrameBytesMaximum` is a programmer's error.
+    /// Creates a length-prefixed frame that contains `body`. The body must not exceed `Limits.nodeFrameBytesMaximum`.
     package init(framing body: [UInt8]) {
         precondition(body.count <= Limits.nodeFrameBytesMaximum, "a frame of \(body.count) bytes")
         self.init(bytes: LengthPrefix.frame(body))

@@ -1,4 +1,4 @@
-// The log of a process without a terminal: lines on standard error, which is a file in its directory.
+// Logging for background processes. Lines go to standard error, which is redirected to a file in the process's directory.
 
 import Glibc
 import Logging
@@ -6,11 +6,10 @@ import Primitives
 import SystemIO
 
 extension Logger {
-    /// A logger that writes lines to standard error: `2026-03-01T12:34:56.789Z info  listening on …`.
+    /// Returns a logger that writes lines to standard error: `2026-03-01T12:34:56.789Z info  listening on …`.
     ///
-    /// - Parameters:
-    ///   - rotating: the file that standard error is. Past `Limits.logBytesMaximum` it is renamed to
-    ///     `PATH.1` and begun again; nil never rotates.
+    /// - Parameter path: the file to which standard error is redirected, or nil to disable rotation. Once the file exceeds
+    ///   `Limits.logBytesMaximum`, it is renamed to `PATH.1` and a new one is started.
     package static func lines(_ label: String, level: Logger.Level, rotating path: String?) -> Logger {
         Logger(label: label) { _ in LogFile(path: path, logLevel: level) }
     }
@@ -40,9 +39,10 @@ private struct LogFile: LogHandler {
         rotate()
     }
 
-    /// Each line is a single write, so that lines of several threads stay whole. A failure has nowhere to go.
+    /// Writes a line with a single system call, so that lines from different threads don't interleave. Errors are ignored,
+    /// because they can't be reported anywhere.
     private func write(_ line: String) {
-        // Names of peers and files may hold anything; a line stays a line.
+        // Replace control characters, because peer and file names may contain anything and each entry must stay on one line.
         var bytes = line.utf8.map { $0 < 0x20 || $0 == 0x7F ? UInt8(ascii: "?") : $0 }
         bytes.append(UInt8(ascii: "\n"))
         _ = bytes.withUnsafeBytes { Glibc.write(STDERR_FILENO, $0.baseAddress, $0.count) }

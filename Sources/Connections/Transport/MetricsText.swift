@@ -2,8 +2,7 @@
 
 package enum MetricKind: String, Sendable { case counter, gauge, histogram }
 
-/// Writes metric families one after the other; each family's samples stand together, as the format
-/// demands.
+/// Writes metric families in sequence, with each family's samples grouped together as the format requires.
 package struct MetricsText: Sendable {
     package private(set) var text = ""
 
@@ -11,9 +10,11 @@ package struct MetricsText: Sendable {
 
     package static let contentType = "text/plain; version=0.0.4; charset=utf-8"
 
+    /// Writes a metric family, unless it has no samples.
+    ///
     /// - Parameters:
-    ///   - name: counters end in `_total`.
-    ///   - body: adds the family's samples. A family without one is left out.
+    ///   - name: the metric's name, which must end in `_total` for a counter.
+    ///   - body: a closure that adds the family's samples.
     package mutating func family(
         _ name: String, _ kind: MetricKind, _ help: String, _ body: (inout MetricFamily) -> Void
     ) {
@@ -23,7 +24,7 @@ package struct MetricsText: Sendable {
         text += "# HELP \(name) \(help)\n# TYPE \(name) \(kind.rawValue)\n" + family.text
     }
 
-    /// A family of one sample without labels.
+    /// Writes a metric family that has a single sample without labels.
     package mutating func single(
         _ name: String, _ kind: MetricKind, _ help: String, _ value: some BinaryInteger
     ) {
@@ -48,7 +49,7 @@ package struct MetricFamily: Sendable {
 
     /// Adds a histogram.
     ///
-    /// - Parameter buckets: upper bounds, `+Inf` the last, and how many are at most that.
+    /// - Parameter buckets: each upper bound with its cumulative count. The last bound must be `+Inf`.
     package mutating func histogram(
         _ labels: [(String, String)], buckets: [(bound: String, count: UInt64)], sum: Double
     ) {

@@ -6,33 +6,33 @@ import Primitives
 import SidecarProtocol
 import Workloads
 
-/// Keeps the connection, and joins announcements with the chains that they name. On one event loop.
+/// Maintains the connection to the node, and attaches to each announcement the certificate chain that it refers to. Must be used
+/// on a single event loop.
 ///
-/// Nothing is remembered across connections: after each `connected` the caller registers and subscribes
-/// again. What is sent without a connection is dropped.
+/// No state survives a reconnect, so the caller must register and subscribe again after each `connected` event. Messages sent
+/// while disconnected are dropped.
 package final class NodeClient {
     package enum Event: Sendable {
         case connected
-        /// With its leaf and issuer certificates, unverified.
+        /// An instance's announcement, with its leaf and issuer certificates. None of them has been verified.
         case announcement([UInt8], certificates: [[UInt8]])
         case tombstone([UInt8])
-        /// About the signed policy.
+        /// A message about the domain's signed policy.
         case policy(PolicyMessage)
-        /// Peers on other hosts reach this sidecar through the node, at these addresses, and through these relays; and
-        /// the zone of this host.
+        /// The node's endpoints and the relays through which peers on other hosts reach this sidecar, and this host's zone.
         case reachable([Endpoint], relays: [Endpoint], zone: Zone?)
-        /// Relays for calls to hosts that this one doesn't reach; and whether others can connect to this one.
+        /// The relays to use for hosts that this host can't reach directly, and whether this host accepts inbound connections.
         case detours([Endpoint], isOpen: Bool)
-        /// Somebody wants to be called back; see `SidecarCore.Input.callRequested`.
+        /// A peer asks this sidecar to connect back to it; see `SidecarCore.Input.callRequested`.
         case callRequested([UInt8], issuerKeyID: [UInt8], endpoints: [Endpoint])
-        /// A call waits at a relay.
+        /// An inbound connection is waiting at a relay, to be fetched from these endpoints.
         case callWaits(CallNumber, at: [Endpoint])
-        /// The host's trust bundle has this number.
+        /// The current sequence number of the host's trust bundle.
         case trust(sequence: UInt64)
-        /// This node is a guest's, and this host has accepted it.
+        /// The node runs in a guest container, and the named host has accepted it.
         case guestConnected(host: String)
         case guestDisconnected
-        /// The node hasn't taken the last message, and says why.
+        /// The node rejected the last message, or sent a malformed one. The text gives the reason.
         case refused(String)
         case disconnected(String)
     }
@@ -46,11 +46,13 @@ package final class NodeClient {
     private var waiting: [(certificateHash: [UInt8], bytes: [UInt8])] = []
     private var hasRegistered = false
 
+    /// Creates a client for the node's Unix socket.
+    ///
     /// - Parameters:
-    ///   - path: `MeshPaths.topicsSocket`.
-    ///   - instanceDirectory: removed by the node when sidecar and launcher have both died.
-    ///   - launcherProcessID: as the node's pid namespace has it; 0 where there is none.
-    ///   - report: called on the event loop.
+    ///   - path: the socket's path, `MeshPaths.topicsSocket`.
+    ///   - instanceDirectory: the directory that the node removes once the sidecar and the launcher have both died.
+    ///   - launcherProcessID: the launcher's PID in the node's PID namespace, or 0 if there is none.
+    ///   - report: the event handler, which is called on the event loop.
     package init(
         path: String, instanceDirectory: String, launcherProcessID: Int32, eventLoop: any EventLoop,
         report: @escaping (Event) -> Void
@@ -63,12 +65,14 @@ package final class NodeClient {
 
     package func start() { socket.start() }
 
-    /// No event follows.
+    /// Closes the connection. No further events are reported.
     package func close() { socket.close() }
 
-    // MARK: What a sidecar says
+    // MARK: Messages to the node
 
-    /// - Parameter certificates: the leaf, and its issuer.
+    /// Registers the sidecar's announcements with the node, or renews the registration.
+    ///
+    /// - Parameter certificates: the leaf certificate, followed by its issuer's.
     package func register(announcements: [[UInt8]], certificates: [[UInt8]], tombstone: [UInt8]) {
         guard certificates.count == 2 else { preconditionFailure("a chain is a leaf and its issuer") }
         let registration = NodeRegistration(
@@ -90,7 +94,7 @@ package final class NodeClient {
     @discardableResult
     private func send(_ message: ClientMessage) -> Bool { socket.send(message.encoded()) }
 
-    // MARK: What the node says
+    // MARK: Messages from the node
 
     private func handle(_ event: FrameSocket.Event) {
         switch event {
@@ -135,7 +139,8 @@ package final class NodeClient {
         }
         let hash = announcement.certificateHash
         if let chain = chains[hash] { return report(.announcement(bytes, certificates: chain)) }
-        // The node sends each chain before its first announcement; one that was dropped is asked for.
+        // The node sends each chain before its first announcement, so this chain was dropped from the cache. Queue the
+        // announcement and request the chain again.
         guard waiting.count < Limits.nodeWaitingAnnouncementsMaximum else { return }
         waiting.append((hash, bytes))
         send(.certificateRequest(hash: hash))

@@ -1,24 +1,23 @@
-// The thread that takes peers' connections.
+// The thread that accepts connections from peers and checks their first handshake message (first flight).
 //
 // Theory of operation
 //
-//   listener ──accept──▶ first flight there? ──no──▶ silent, one of so many ──bytes──▶ (looked at again)
-//                            │                              └──▶ pushed out, too late, or closed
-//                            ├── wrong ──▶ closed
-//                            └── right ──▶ handed over to the event loop, with its bytes unread
+//   listener ──accept──▶ first flight complete? ──no──▶ waits in a limited slot ──bytes──▶ (checked again)
+//                            │                              └──▶ evicted, timed out, or closed
+//                            ├── invalid ──▶ closed
+//                            └── valid ──▶ handed to the event loop, with its bytes unread
 //
-//   Whoever can reach the port may open connections as fast as one core sends them. A channel of NIO's for
-//   each would cost the event loop more than they cost the unauthenticated peer, and the honest peer would stand behind
-//   all of them in the kernel's queue. Here one costs three calls: accept, a look at its bytes (MSG_PEEK),
-//   close. A connection has no memory of its own here but a slot (`HandshakeSlots`); its bytes stay in the
-//   kernel, which bounds them. `FirstFlightGate` says whether they are right; the session reads and judges
-//   them again.
+//   Anyone who can reach the port can open connections as fast as one core can send them. Creating a NIO channel
+//   for each would cost the event loop more than it costs the attacker, and legitimate peers would queue behind
+//   them in the kernel. Here a connection costs three system calls: accept, recv with MSG_PEEK, and close. Its
+//   only memory is a slot (`HandshakeSlots`); its bytes stay in the kernel, which limits them. `FirstFlightGate`
+//   validates the bytes, and the session later reads and validates them again.
 //
-//   Connections may also be handed over by another process, which has taken them at its own port (`take(from:)`).
-//   They are looked at in the same way.
+//   Another process may also pass in connections that it accepted on its own port (`take(from:)`). They are
+//   checked in the same way.
 //
-//   The thread starts with the first keys: until then connections wait in the kernel. No more than
-//   `Limits.handshakesMaximum` wait for the event loop; the next is closed.
+//   The thread starts when the first keys arrive; until then, connections wait in the kernel. At most
+//   `Limits.handshakesMaximum` connections wait for the event loop, and further ones are closed.
 
 import CLinuxShims
 import Glibc
@@ -27,7 +26,8 @@ import Primitives
 import SidecarProtocol
 import SystemIO
 
-/// `@unchecked Sendable`: what several threads see is used with the lock held.
+/// Accepts and pre-checks peer connections on its own thread. `@unchecked Sendable` is safe because `lock` protects all state
+/// shared between threads.
 package final class PeerAcceptor: @unchecked Sendable {
     private let lock = ThreadLock()
     private let listeners: [Int32]
@@ -37,18 +37,20 @@ package final class PeerAcceptor: @unchecked Sendable {
     private var keys: FirstFlightKeys?
     private var hasStarted = false
     private var isClosed = false
-    /// Unix sockets by which connections come.
+    /// The Unix sockets over which other processes pass accepted connections.
     private var givers: Set<Int32> = []
     private var epoll: Int32 = -1
-    /// Handed over, and not yet taken.
+    /// The number of connections passed to `admit` that the event loop hasn't picked up yet.
     private var waiting = 0
 
+    /// Creates an acceptor. Its thread starts with the first call of `use`.
+    ///
     /// - Parameters:
-    ///   - listeners: sockets that listen, and don't block; closed by this object.
-    ///   - admit: called on the thread with a connected socket, the callee's from now on. It calls `taken`
-    ///     when it comes to it.
-    ///   - refuse: called on the thread with one whose first flight is wrong, right before it is closed. Unauthenticated peers
-    ///     decide how often.
+    ///   - listeners: non-blocking listening sockets, which this object closes.
+    ///   - admit: called on the acceptor thread with a connected socket, which it then owns. It must call `taken` once it
+    ///     processes the socket.
+    ///   - refuse: called on the acceptor thread just before a socket with an invalid first flight is closed. Unauthenticated
+    ///     peers control how often this happens.
     package init(
         _ listeners: [Int32], capacity: HandshakeCapacity = HandshakeCapacity(),
         admit: @escaping @Sendable (Int32) -> Void, refuse: (@Sendable (Int32) -> Void)? = nil
@@ -59,7 +61,7 @@ package final class PeerAcceptor: @unchecked Sendable {
         self.refuse = refuse
     }
 
-    /// From now on accepts connections of peers that know one of these keys.
+    /// Sets the keys that a peer's first handshake message must match, and starts the thread on the first call.
     package func use(_ keys: FirstFlightKeys) throws(SystemError) {
         let isFirst = lock.withLock {
             self.keys = keys
@@ -72,10 +74,9 @@ package final class PeerAcceptor: @unchecked Sendable {
         try startThread(named: "mesh-accept") { self.serve(keys, epoll) }
     }
 
-    /// Takes connections also from whoever is at the other end of this unix socket, one with each byte, until it
-    /// closes.
+    /// Also receives connections over this Unix socket, one descriptor with each byte, until its other end closes.
     ///
-    /// - Parameter giver: doesn't block; closed by this object.
+    /// - Parameter giver: a non-blocking socket, which this object closes.
     package func take(from giver: Int32) {
         lock.withLock {
             guard !isClosed else {
@@ -89,7 +90,7 @@ package final class PeerAcceptor: @unchecked Sendable {
 
     package func taken() { lock.withLock { waiting -= 1 } }
 
-    /// Refuses everybody from now on.
+    /// Stops accepting connections and closes the listeners.
     package func close() {
         lock.withLock {
             guard !isClosed else { return }
@@ -106,7 +107,7 @@ package final class PeerAcceptor: @unchecked Sendable {
         }
     }
 
-    // MARK: The thread
+    // MARK: Acceptor thread
 
     private func serve(_ first: FirstFlightKeys, _ epoll: Int32) {
         var loop = AcceptorLoop(
@@ -124,7 +125,7 @@ package final class PeerAcceptor: @unchecked Sendable {
             self.epoll = epoll
             for giver in givers { mesh_epoll_want(epoll, giver, AcceptorLoop.readable, 0) }
         }
-        // The keys are read after the wait: a flight that wakes the thread may be made for newer ones.
+        // Read the keys after each wait, because the handshake message that wakes the thread may use newer keys.
         while loop.turn({ [self] in lock.withLock { isClosed ? nil : keys.map { ($0, givers) } } }) {
             if loop.goneGivers.isEmpty { continue }
             lock.withLock {
@@ -147,7 +148,7 @@ package final class PeerAcceptor: @unchecked Sendable {
 private struct AcceptorLoop {
     private let epoll: Int32
     private var listeners: [Int32] = []
-    /// Givers whose other end has closed; still open here.
+    /// The descriptor-passing sockets whose other end has closed, and that haven't been closed here yet.
     var goneGivers: Set<Int32> = []
     private var gate: FirstFlightGate
     private var slots: HandshakeSlots<Int32>
@@ -156,11 +157,11 @@ private struct AcceptorLoop {
     private var ready = [mesh_readiness](repeating: mesh_readiness(), count: 64)
     private var flight = [UInt8](repeating: 0, count: FirstFlightGate.byteCount)
 
-    /// Connections accepted in one batch, before the earlier ones are checked.
+    /// The maximum number of connections accepted in one batch before earlier ones are checked again.
     private static let batch = 64
     static let readable: UInt32 = 1
     private static let peerClosed: UInt32 = 0x2000
-    /// Each arrival is told once, so that bytes that aren't enough don't wake the thread indefinitely.
+    /// `EPOLLET`. Edge triggering keeps an incomplete, unread handshake message from waking the thread indefinitely.
     private static let edge: UInt32 = 1 << 31
 
     init(
@@ -179,13 +180,13 @@ private struct AcceptorLoop {
         for listener in listeners { mesh_epoll_want(epoll, listener, Self.readable, 0) }
     }
 
-    /// Waits for something to do, and does it. False once there are no keys any more.
+    /// Waits for events and handles them. Returns false once `newest` returns nil, which means that the acceptor was closed.
     mutating func turn(_ newest: () -> (keys: FirstFlightKeys, givers: Set<Int32>)?) -> Bool {
         let count = mesh_epoll_ready(epoll, &ready, Int32(ready.count), slots.silentCount > 0 ? 1_000 : -1)
         guard let (keys, givers) = newest() else { return false }
         gate.use(keys)
         let events = ready.prefix(Int(max(0, count))).map(\.descriptor)
-        // First the connections that are there: taking new ones closes old ones, whose numbers are used again.
+        // Handle existing connections first, because accepting new ones can evict old ones, whose descriptor numbers are then reused.
         for socket in events where !listeners.contains(socket) {
             if givers.contains(socket) { receive(from: socket) } else { look(at: socket) }
         }
@@ -236,12 +237,13 @@ private struct AcceptorLoop {
                 return
             }
             guard count == 1 else { continue }
-            // The process that handed the socket over has seen its whole first flight.
+            // Don't wait for more bytes, because the process that passed the socket has already seen the complete first handshake
+            // message.
             if judge(socket) == .passes { admit(socket) } else { Glibc.close(socket) }
         }
     }
 
-    /// Checks a silent connection that has received bytes, or has ended.
+    /// Rechecks a waiting connection that has received bytes or was closed.
     private mutating func look(at socket: Int32) {
         switch judge(socket) {
         case .incomplete: break
@@ -256,7 +258,8 @@ private struct AcceptorLoop {
         }
     }
 
-    /// Unread bytes turn the close of a refused connection into a reset.
+    /// Validates the connection's first handshake message without consuming it. Because the bytes stay unread, closing a refused
+    /// connection sends a reset.
     private mutating func judge(_ socket: Int32) -> FirstFlightGate.Verdict {
         let count = recv(socket, &flight, flight.count, Int32(MSG_PEEK))
         guard count > 0 else { return count < 0 && errno == EAGAIN ? .incomplete : .refused }

@@ -8,7 +8,7 @@ import SystemIO
 extension PeerLink {
     /// Dials the target's endpoints in turn, until a handshake succeeds at one of them.
     ///
-    /// - Parameter local: a connection by a unix socket, which is tried first; the link's from now on.
+    /// - Parameter local: a connected Unix socket to try first. The link takes ownership of it.
     package static func dial(
         id: LinkID, target: DialTarget, credential: Credential, local: Int32? = nil,
         on sockets: SocketEvents, delegate: any PeerLinkDelegate
@@ -24,9 +24,9 @@ extension PeerLink {
         return link
     }
 
-    /// Begins a handshake over a connection that the callee has made.
+    /// Starts a handshake as initiator over a connection that the callee has opened in response to a callback request.
     ///
-    /// - Parameter socket: doesn't block; the link's from now on.
+    /// - Parameter socket: a non-blocking socket. The link takes ownership of it.
     package static func begin(
         id: LinkID, target: DialTarget, credential: Credential, over socket: Int32, on sockets: SocketEvents,
         delegate: any PeerLinkDelegate
@@ -39,9 +39,9 @@ extension PeerLink {
         return link
     }
 
-    /// Takes a connection that was accepted.
+    /// Creates a link that answers the handshake on an accepted connection.
     ///
-    /// - Parameter socket: doesn't block; the link's from now on.
+    /// - Parameter socket: a non-blocking socket. The link takes ownership of it.
     @discardableResult
     package static func accept(
         id: LinkID, socket: Int32, credentials: CredentialSource, path: LinkPath = .direct,
@@ -90,7 +90,7 @@ extension PeerLink {
         dialLater(PeerLink.dialPause)
     }
 
-    /// The time until relays may be dialled; nil once they may.
+    /// Returns the remaining delay before relays may be dialled, or nil if it has passed.
     private func waitForRelays(_ target: DialTarget) -> TimeAmount? {
         let now = MonotonicTime.current()
         let due = dialledAt + target.relayTimeout
@@ -111,13 +111,14 @@ extension PeerLink {
         adopt(socket)
     }
 
-    /// Why a dial failed, for people: what became of the peer's own addresses says most.
+    /// Records a dial error for display. Errors at the peer's own addresses take precedence over those at relays or loopback,
+    /// because they are the most informative.
     private func note(_ text: String, of endpoint: Endpoint, isRelay: Bool) {
         let weight = endpoint.address.isLoopback ? 0 : isRelay ? 1 : 2
         if weight >= failure?.weight ?? 0 { failure = (weight, text) }
     }
 
-    /// Between the dials of two endpoints, where the first says nothing.
+    /// The delay before the next endpoint is dialled if the previous one hasn't responded.
     private static let dialPause = TimeAmount.milliseconds(100)
 
     func start() {
@@ -148,7 +149,8 @@ extension PeerLink {
 
     private static func ephemeral() -> X25519KeyPair { X25519KeyPair(secret: .random()) }
 
-    /// A handshake that came to nothing goes on with the next endpoint.
+    /// Handles a lost connection. A failed dial or handshake continues with the next endpoint if there is one; otherwise the link
+    /// closes.
     private func attemptFailed(_ reason: CloseReason, _ detail: String) {
         guard phase != .closed else { return }
         if ending == nil { ending = (reason, detail) }
@@ -161,20 +163,20 @@ extension PeerLink {
         dialNext()
     }
 
-    // MARK: The end
+    // MARK: Closing
 
-    /// The session can't go on.
+    /// Closes the link because of a fatal session error.
     func fail(_ error: SessionError) {
         end(error.closeReason, "\(error)")
     }
 
-    /// Ends the link because of the peer or the connection. Nothing more is read.
+    /// Closes the link because of a problem with the peer or the connection. Nothing more is read.
     func end(_ reason: CloseReason, _ detail: String) {
         guard phase != .closing, phase != .closed else { return }
         if ending == nil { ending = (reason, detail) }
         var hasFarewell = false
         if phase == .established {
-            // The session has a last record for the peer: why it ends.
+            // Check whether the session has queued a final record that tells the peer why it is closing.
             hasFarewell = session?.isEstablished == false && (session?.flushByteCount ?? 0) > 0
             phase = .closing
             resetStreams(reason)
@@ -193,8 +195,8 @@ extension PeerLink {
         attemptFailed(known?.reason ?? .sessionLost, known?.detail ?? detail)
     }
 
-    /// Lets what is written leave, and the peer read it, before the socket is closed: bytes that lie
-    /// unread in it would otherwise turn the close into a reset that overtakes them.
+    /// Closes the socket. After a goodbye record, the close is delayed so that the peer can read the record, because unread input
+    /// would otherwise turn the close into a reset that overtakes it.
     func shutDown(_ socket: LinkSocket, afterGoodbye: Bool) {
         guard afterGoodbye else { return socket.close() }
         sockets.later(.seconds(1)) { socket.close() }
@@ -212,7 +214,7 @@ extension PeerLink {
         for id in Array(borrowed.keys) { closeBorrowed(for: id) }
     }
 
-    /// Says that the link is gone, once.
+    /// Marks the link as closed and notifies the delegate. Later calls do nothing.
     func conclude() {
         guard phase != .closed else { return }
         phase = .closed
@@ -230,9 +232,10 @@ extension PeerLink {
         delegate = nil
     }
 
-    // MARK: Time
+    // MARK: Timers
 
-    /// Sets a single timer, for the session's next deadline. A deadline that moved away is found out when it fires.
+    /// Sets a single timer for the session's next deadline. If the deadline has moved later, the timer is left alone and
+    /// rescheduled when it fires.
     func armTimer() {
         guard phase == .handshaking || phase == .established, let deadline = session?.nextDeadline
         else { return }

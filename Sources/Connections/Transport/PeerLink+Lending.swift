@@ -1,26 +1,27 @@
-// Connections of workloads that go from one sidecar to the other, in place of their bytes.
+// Passes ("lends") a workload's connected socket to the peer sidecar, instead of relaying its bytes.
 //
 // Theory of operation
 //
 //   caller's sidecar                                   callee's sidecar
 //   OPEN (a socket follows)        ─────────────────▶  connects to its program
-//   SOCKET, and a descriptor beside it ─────────────▶  passes bytes from one socket to the other
-//                                  ◀─────────────────  ACCOUNT, RESET: it is over
+//   SOCKET, with the descriptor    ─────────────────▶  copies bytes between the two sockets
+//                                  ◀─────────────────  ACCOUNT, RESET: the flow has closed
 //
-//   Each takes a descriptor more at the callee's. One that runs short of them says so, and gets bytes again.
+//   Each lent socket costs the callee's sidecar an extra descriptor. A sidecar that is short of descriptors
+//   notifies its peer, which then relays bytes again.
 //
-//   Only a unix socket carries descriptors. They arrive in the order of their SOCKET frames, and never after them.
+//   Only a Unix socket can carry descriptors. They arrive in the order of their SOCKET frames, and never after them.
 
 import Glibc
 import Identity
 import SidecarProtocol
 
 extension PeerLink {
-    /// Whether the peer can borrow sockets: it is a sidecar of this host and user, and has room.
+    /// Whether socket descriptors can be passed to the peer: the link is a local Unix socket, and the peer has descriptors to spare.
     package var lendsSockets: Bool { socket?.isLocal == true && isPeerBorrowing }
 
-    /// The peer gets the connection that the stream is about, and passes its bytes on by itself. It stays the caller's,
-    /// too.
+    /// Passes the peer a duplicate of the stream's connected socket, so that the peer copies its bytes directly. The caller keeps
+    /// its own descriptor.
     package func lend(_ descriptor: Int32, on id: StreamID) {
         session?.send(.socket(id))
         socket?.lend(descriptor)

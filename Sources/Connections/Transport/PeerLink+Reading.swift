@@ -33,8 +33,8 @@ extension PeerLink: LinkSocketHandler {
 
     // MARK: Records
 
-    /// Opens every complete record. Their frames are read, but none is handed out: a slice of
-    /// `plaintext` in other hands would make the next record's write copy all of it.
+    /// Decrypts every complete record in `input` and parses its frames. The frames are dispatched only later, because an
+    /// outstanding slice of `plaintext` would make the next write copy the whole buffer.
     private func openRecords(_ input: inout ByteBuffer, at now: Now) throws(SessionError) {
         while input.readableBytes > 0 {
             if partial.readableBytes == 0 {
@@ -125,7 +125,7 @@ extension PeerLink: LinkSocketHandler {
     private func handOut(_ event: SessionEvent, from base: Int) {
         switch event {
         case .data(let id, let range):
-            // A stream that was admitted a moment ago may have been cut by the event before.
+            // Check the stream again, because handling an earlier event may have closed it or revoked its permit.
             guard let stream = streams[id], stream.permit.isValid,
                 let payload = plaintext.getSlice(at: base + range.lowerBound, length: range.count)
             else { return }

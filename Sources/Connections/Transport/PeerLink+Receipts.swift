@@ -1,20 +1,20 @@
-// Tells whether the peer has received the workload's traffic, so that a sidecar can exit without losing any.
+// Tracks whether the peer has received the workload's traffic, so that a sidecar can exit without losing any.
 
 import Identity
 import NIOCore
 import SidecarProtocol
 import SystemIO
 
-/// Positions in the bytes that a link has written to its socket.
+/// The byte offsets in a link's output that are needed to tell how much the peer has received.
 struct LinkReceipts {
-    /// Whether the next write carries bytes of a stream, and whether it carries a datagram or the end of a stream.
+    /// Whether the next write carries stream data, and whether it carries a signal: a datagram or the end of a stream.
     var hasUnwrittenData = false
     var hasUnwrittenSignal = false
     private(set) var written = 0
-    /// The ends of the last writes that carried such frames.
+    /// The output offsets at the end of the last write with stream data, and of the last write with a datagram or end of stream.
     private(set) var dataEnd = 0
     private(set) var signalEnd = 0
-    /// The peer has answered a ping that followed this position.
+    /// The output offset up to which the peer has confirmed receipt, by answering a ping sent after it.
     var confirmed = 0
     var isConfirming = false
 
@@ -28,15 +28,15 @@ struct LinkReceipts {
 }
 
 extension PeerLink {
-    /// Whether the peer's program has taken the connection. Until then a reset discards the stream's bytes.
+    /// Returns whether the peer's program has accepted the stream's connection. Until then, a reset discards the stream's bytes.
     package func isAccepted(_ id: StreamID) -> Bool { streams[id]?.isAccepted ?? true }
 
-    /// The bytes of a stream that wait for credit or for their turn.
+    /// Returns the number of a stream's bytes that are queued for flow-control credit or for the stream's turn to send.
     package func queuedByteCount(on id: StreamID) -> Int { streams[id]?.queue?.readableBytes ?? 0 }
 
-    /// The traffic that was sent and that the peer isn't known to have. Asks the peer for a confirmation if there is any.
+    /// Returns the sent traffic that the peer isn't yet known to have received, and requests a confirmation if there is any.
     ///
-    /// - Returns: the bytes up to the last data of a stream, and whether an end of a stream or a datagram is outstanding.
+    /// - Returns: the outstanding bytes up to the last stream data, and whether an end of stream or a datagram is outstanding.
     package func checkReceipts() -> (bytes: Int, hasSignal: Bool) {
         guard phase == .established, let socket else { return (0, false) }
         if receipts.hasUnwrittenData || receipts.hasUnwrittenSignal { flush() }
@@ -44,7 +44,7 @@ extension PeerLink {
         guard receipts.confirmed < last else { return (0, false) }
         let inKernel: Int = socket.isLocal ? 0 : Socket.unacknowledgedByteCount(of: socket.descriptor)
         let acknowledged: Int = receipts.written - socket.unsentByteCount - inKernel
-        // A relay acknowledges bytes that it hasn't passed on yet.
+        // Don't rely on TCP acknowledgements on a relayed path, because a relay acknowledges bytes that it hasn't forwarded yet.
         let received: Int = path == .relayed ? receipts.confirmed : max(receipts.confirmed, acknowledged)
         guard received < last else { return (0, false) }
         requestConfirmation()
@@ -52,7 +52,8 @@ extension PeerLink {
         return (bytes, received < receipts.signalEnd)
     }
 
-    /// On a direct path the ping only spares the wait for a delayed acknowledgement.
+    /// Sends a ping whose answer confirms receipt of everything written so far. On a direct path this only avoids waiting for a
+    /// delayed ACK.
     private func requestConfirmation() {
         guard !receipts.isConfirming else { return }
         receipts.isConfirming = true

@@ -4,8 +4,8 @@ import Primitives
 import SidecarProtocol
 
 extension PeerLink: TurnHandler {
-    /// Sends payload of the workload. False: it was taken, but stop reading from the local socket until
-    /// the end's `becameSendable`. A stream that is gone swallows it.
+    /// Sends the workload's payload on a stream. The bytes are always accepted, or discarded if the stream is closed. If the
+    /// result is false, the caller must stop reading from the local socket until `StreamEnd.becameSendable` is called.
     package func write(_ bytes: ByteBuffer, on id: StreamID) -> Bool {
         guard bytes.readableBytes > 0, let stream = streams[id], !stream.wantsFinish else { return true }
         if stream.queue != nil {
@@ -27,22 +27,23 @@ extension PeerLink: TurnHandler {
                 wait(stream)
                 return false
             }
-            // Without credit the rest waits for a CREDIT frame.
+            // Queue the rest. If the stream has no flow-control credit, it resumes when a CREDIT frame arrives.
             stream.queue = rest
             if (session?.sendCredit(on: id) ?? 0) > 0 { wait(stream) }
         } else {
             stream.queue = bytes
-            // Once between two turns of the line, which would starve otherwise.
+            // On a slow link the stream may jump the queue, but only once between two turns of the queued streams, which would
+            // otherwise starve.
             wait(stream, isFirst: pace.isSlow && stream.wentFirstAt != turnsInLine)
         }
         stream.isBlocked = true
         return false
     }
 
-    /// Sends one datagram of the workload, or keeps it until there is room. Of those that wait the
-    /// oldest is dropped when there are too many.
+    /// Sends one of the workload's datagrams, or queues it until the output has room. If the queue is full, its oldest datagram
+    /// is dropped.
     ///
-    /// - Parameter port: the callee's, where it isn't the one that was asked; nil until it has been named.
+    /// - Parameter port: the callee's port, if it differs from the one originally addressed; nil until such a port is known.
     package func writeDatagram(_ bytes: ByteBuffer, on id: StreamID, port: UInt16? = nil) {
         guard let stream = streams[id] else { return }
         guard waiting.isEmpty || !stream.datagrams.isEmpty, !isBackedUp, stream.datagrams.isEmpty else {
@@ -56,19 +57,19 @@ extension PeerLink: TurnHandler {
         _ = sealDatagram(bytes, port, on: stream)
     }
 
-    // MARK: Room
+    // MARK: Back-pressure
 
-    /// Something is to be sent as soon as there is room.
+    /// Whether any streams or state messages are waiting for room in the output.
     var hasWaiting: Bool { !waiting.isEmpty || !stateMessages.isEmpty }
 
     private var pace: LinkPace { socket?.pace ?? LinkPace() }
 
-    /// Even small payloads and datagrams have to wait.
+    /// Whether the output is so full that even small payloads and datagrams must wait.
     private var isBackedUp: Bool {
         output.readableBytes >= PeerLink.outputBytesMaximum || socket?.hasRoom != true
     }
 
-    /// The bytes of large payloads, or of a state's messages, that one flush may have.
+    /// The maximum number of bytes of large payloads or state store messages in one flush.
     private var flushBytesMaximum: Int { pace.isSlow ? pace.turnBytes : PeerLink.outputBytesMaximum }
 
     var isOutputFull: Bool {
@@ -88,12 +89,12 @@ extension PeerLink: TurnHandler {
         scheduleFlush()
     }
 
-    /// Lets waiting streams send, in turns, while there is room.
+    /// Lets the waiting streams send in round-robin order while the output has room.
     func serveWaiting() {
         guard !isServingWaiting else { return }
         isServingWaiting = true
         defer { isServingWaiting = false }
-        // Streams that come to wait meanwhile have their turn in the next round.
+        // Limit the number of turns, so that streams that start waiting during this loop are served in the next round.
         var turns = waiting.count
         while turns > 0, !isOutputFull, phase == .established, let stream = waiting.popFirst() {
             turns -= 1
@@ -105,7 +106,7 @@ extension PeerLink: TurnHandler {
         if !waiting.isEmpty, !isOutputFull { scheduleFlush() }
     }
 
-    /// Gives a stream one turn. True where the stream has more to send, and has gone to the end of the line.
+    /// Lets a stream send for one turn. Returns true if it has more to send and was moved to the back of the queue.
     private func serve(_ stream: LinkStream) -> Bool {
         while let datagram = stream.datagrams.first, !isBackedUp {
             stream.datagrams.removeFirst()
@@ -130,7 +131,7 @@ extension PeerLink: TurnHandler {
         return false
     }
 
-    /// The peer lets the stream send more.
+    /// Resumes a blocked stream after the peer has granted it more flow-control credit.
     func creditCame(_ id: StreamID) {
         guard let stream = streams[id], stream.isBlocked else { return }
         wait(stream)
@@ -150,7 +151,7 @@ extension PeerLink: TurnHandler {
         streams[id] = nil
     }
 
-    // MARK: State
+    // MARK: State store messages
 
     func send(state message: [UInt8]) {
         stateMessages.append(message)
@@ -162,7 +163,7 @@ extension PeerLink: TurnHandler {
         scheduleFlush()
     }
 
-    /// Gives the session as much as there is room for.
+    /// Passes queued state store messages to the session while the output has room.
     private func serveState() {
         while stateBytesGiven < flushBytesMaximum, !isOutputFull, phase == .established,
             let message = stateMessages.popFirst()
@@ -174,9 +175,10 @@ extension PeerLink: TurnHandler {
         }
     }
 
-    // MARK: Sealing
+    // MARK: Encryption
 
-    /// Sends up to `count` of the bytes, and takes them off. False: the stream is gone.
+    /// Encrypts up to `count` bytes into the output and removes them from `bytes`. Returns false if the stream or the session has
+    /// closed.
     private func seal(_ bytes: inout ByteBuffer, _ count: Int, on stream: LinkStream) -> Bool {
         let count = min(count, bytes.readableBytes)
         let room = session?.room(forPayload: count) ?? 0
@@ -232,10 +234,11 @@ extension PeerLink: TurnHandler {
         return true
     }
 
-    /// The session doesn't have the stream any more, or has just cut it.
+    /// Handles a send that the session refused because it no longer has the stream or has just closed it. Returns true if the
+    /// stream is still usable.
     private func lost(_ stream: LinkStream, _ outcome: SendOutcome) -> Bool {
         guard !stream.isGone else { return false }
-        // A datagram that is too large is the workload's error; it is dropped, and the stream stays.
+        // An oversized datagram is the workload's error, so drop it and keep the stream open.
         if stream.isDatagram, outcome == .gone, session?.isDatagram(stream.id) != nil {
             tally.datagramsDropped &+= 1
             return true
@@ -249,7 +252,7 @@ extension PeerLink: TurnHandler {
 
     // MARK: Flushing
 
-    /// All that this turn of the event loop sends leaves together, at its end.
+    /// Schedules a flush for the end of this event loop iteration, so that all of the iteration's output is written together.
     func scheduleFlush() {
         guard !isFlushScheduled else { return }
         isFlushScheduled = true
@@ -270,7 +273,7 @@ extension PeerLink: TurnHandler {
         armTimer()
     }
 
-    /// Seals what is pending and hands everything to the socket.
+    /// Encrypts the pending frames and writes all output to the socket.
     func flush() {
         guard let socket, phase != .closed else { return }
         stateBytesGiven = 0
@@ -290,9 +293,9 @@ extension PeerLink: TurnHandler {
         hadTraffic = true
         tally.writes &+= 1
         socket.write(output)
-        // The storage is used again where the socket has taken it all.
+        // The buffer's storage is reused if the socket has written all of it.
         output.clear()
-        // A peer that sends and doesn't read would make our answers pile up.
+        // Close the link if too much is unsent, because a peer that sends without reading would make our replies pile up.
         if socket.unsentByteCount > Limits.linkUnsentBytesMaximum {
             end(.limit, "the peer stopped reading: \(socket.unsentByteCount) bytes are queued")
         }
@@ -310,7 +313,7 @@ extension PeerLink: TurnHandler {
         eventLoop.assumeIsolated().scheduleTask(in: .seconds(1)) { self.trim() }
     }
 
-    /// Gives large buffers back, unless there was traffic since the last look.
+    /// Frees large buffers, unless there has been traffic since the last check.
     private func trim() {
         isTrimScheduled = false
         if !hadTraffic {

@@ -1,31 +1,29 @@
-// The TCP connection to a peer's sidecar, with the session on it.
+// The TCP connection to a peer's sidecar, and the encrypted session that runs on it.
 //
 // Theory of operation
 //
 //   dialling ──▶ handshaking ──▶ established ──▶ closed
 //      ▲──────────────┘ (next endpoint)
 //
-//   Endpoints are dialled one after the other, the next as soon as one fails or says nothing for `dialPause`, and relays
-//   last. The first that connects gets the handshake; a connection that comes later is closed, and dialled again should
-//   that handshake fail.
+//   Endpoints are dialled in order, with relays last. The next dial starts as soon as one fails or has been silent for
+//   `dialPause`. The first connection gets the handshake. Later ones are closed, and redialled if that handshake fails.
 //
-//   A link lives on one event loop. Reading: whatever a read brought is cut into records, all of them
-//   are opened into one buffer, and then the frames are handed out; payload goes on as slices of that
-//   buffer, without a copy. Writing: the frames of a turn of the event loop gather in the session; large
-//   payloads are sealed from the buffer that they were read into, straight into `output`. At the end of
-//   the turn all of it leaves in one write.
+//   A link runs on one event loop. Each read is split into records, which are all decrypted into one buffer before
+//   their frames are dispatched; payloads are passed on as slices of that buffer, without copying. For writing, the
+//   session collects the frames of one event loop iteration, and large payloads are encrypted from their read buffer
+//   directly into `output`. Everything is sent in one write at the end of the iteration.
 //
-//   Back-pressure and fairness. No more than `outputBytesMaximum` waits here and in the socket's object; beyond
-//   that, `write` keeps the bytes in the stream and says false. Small payloads (those that share a
-//   record) are never kept waiting by large ones: they go into the next record, whatever waits. Streams
-//   with large payloads take turns. TCP_NOTSENT_LOWAT keeps the kernel from queueing more than it can send
-//   soon, so that a small request waits behind a bulk stream's next few records only. On a slow link turns are
-//   shorter (`LinkPace`), only one is sealed at a time, and a stream that begins to wait goes first.
+//   Back-pressure and fairness: at most `outputBytesMaximum` bytes are buffered here and in the socket object. Beyond
+//   that, `write` queues the bytes in their stream and returns false. Small payloads, which share a record, never wait
+//   behind large ones: they go into the next record. Streams with large payloads take turns. TCP_NOTSENT_LOWAT keeps
+//   the kernel from queueing more than it can send soon, so a small request waits behind only a few records of a bulk
+//   stream. On a slow link, turns are shorter (`LinkPace`), only one turn is encrypted at a time, and a stream that has
+//   just started to wait goes first.
 //
-//   Messages of a workload's state are control frames, and may be 100 MB in one turn: they wait here for room, in their
-//   order, while other control frames go past them.
+//   State store messages are control frames, and can total 100 MB in one iteration. They are queued here in order until
+//   there is room, while other control frames overtake them.
 //
-//   A buffer that grew is given back one second after the traffic that needed it.
+//   A buffer that has grown is freed one second after the traffic that needed it.
 
 import Glibc
 import Identity
@@ -36,18 +34,18 @@ import SystemIO
 import Workloads
 
 package protocol PeerLinkDelegate: AnyObject {
-    /// The peer has proved that it knows this sidecar's static key: its first flight is there. Needn't be implemented.
+    /// Called when the peer's first handshake message has arrived, which proves that it knows this sidecar's static key. Optional.
     func linkBeganHandshake(_ link: PeerLink)
     func linkEstablished(_ link: PeerLink, _ peer: SessionPeer)
-    /// The peer has proved itself again, with a new certificate or just new keys.
+    /// Called when the peer has reauthenticated, with a new certificate or only with new keys.
     func linkRenewed(_ link: PeerLink, _ peer: SessionPeer)
-    /// The peer wants a flow. Its bytes are held until `attach`.
+    /// Called when the peer opens a stream for a new flow. The stream's bytes are buffered until `attach`.
     func link(_ link: PeerLink, opened stream: StreamID, _ open: FlowOpen)
-    /// Every other control frame. A `reset` comes before the stream's end hears of it; it comes also
-    /// where this side had to cut a stream (its permit was stale, or a limit is reached).
+    /// Called for all other control frames. A `reset` is reported before the stream's `StreamEnd` is notified, and also when this
+    /// side had to close a stream because its permit was stale or a limit was reached.
     func link(_ link: PeerLink, received frame: ControlFrame)
-    /// Once a link, and the last call: the link is gone, or couldn't be had. Never from inside a call to
-    /// the link. All streams' ends have been reset before.
+    /// Called once, as the final callback, when the link has closed or couldn't be established. All streams have been reset by
+    /// then. Never called from inside a call to the link.
     func linkClosed(_ link: PeerLink, _ reason: CloseReason, detail: String)
 }
 
@@ -55,26 +53,25 @@ extension PeerLinkDelegate {
     package func linkBeganHandshake(_ link: PeerLink) {}
 }
 
-/// The workload's side of a stream: a local socket.
+/// The workload's side of a stream, which delivers the peer's data to a local socket.
 package protocol StreamEnd: AnyObject {
-    /// Permitted payload. Report `PeerLink.consumed` as the local socket takes it.
+    /// Receives authorized payload from the peer. Call `PeerLink.consumed` as the local socket accepts the bytes.
     func receive(_ bytes: ByteBuffer)
-    /// The bytes of this read were all handed over: the time to flush. Needn't be implemented by an end that flushes in
-    /// `receive`.
+    /// Called after all payload from one socket read has been delivered, so that it can be flushed. Optional for an
+    /// implementation that flushes in `receive`.
     func receiveComplete()
     func receiveDatagram(_ bytes: ByteBuffer)
-    /// The next datagrams come from, or go to, this port of the callee's workload. Needn't be implemented by an end without
-    /// datagrams.
+    /// Sets the port of the callee's workload that subsequent datagrams come from or go to. Optional for streams without datagrams.
     func datagramsFollow(ofPort port: UInt16)
-    /// The caller's connection itself, which is the end's from now on. Needn't be implemented by an end that expects none.
+    /// Receives the caller's connected socket, and takes ownership of it. Optional for an implementation that expects no socket.
     func receiveSocket(_ descriptor: Int32)
-    /// The outcome of a lent connection. Needn't be implemented by an end that lends none.
+    /// Receives the outcome of a connection whose socket was passed to the peer. Optional for an implementation that passes none.
     func receiveAccount(_ account: FlowAccount)
-    /// The peer's half has ended.
+    /// Called when the peer has closed its sending direction.
     func receiveEnd()
-    /// The stream is gone.
+    /// Called when the stream has been reset.
     func receiveReset(_ reason: CloseReason)
-    /// `PeerLink.write` has room again after it said false.
+    /// Called when the stream may send again after `PeerLink.write` returned false.
     func becameSendable()
 }
 
@@ -87,7 +84,7 @@ extension StreamEnd {
 
 package final class PeerLink {
     package let id: LinkID
-    /// Once established.
+    /// The authenticated peer, or nil until the session is established.
     package internal(set) var peer: SessionPeer?
     package var counters: LinkCounters {
         var counters = tally
@@ -100,57 +97,57 @@ package final class PeerLink {
     let sockets: SocketEvents
     var eventLoop: any EventLoop { sockets.eventLoop }
     var session: Session?
-    /// The next endpoint's socket may be here before the previous one has reported its close.
+    /// The current socket. While dialling, it may be replaced by the next endpoint's before the previous one has reported its close.
     var socket: LinkSocket?
     var phase = Phase.connecting
 
-    // Dialling.
+    // The target and credential of an outbound link.
     var target: DialTarget?
     var credential: Credential?
     /// The endpoints that are still to be tried.
     var remaining: [Endpoint] = []
-    /// Connections that are being made.
+    /// The number of connection attempts in progress.
     var attempts = 0
     var dialledAt = MonotonicTime(nanoseconds: 0)
     var nextDial: Scheduled<Void>?
     var failure: (weight: Int, text: String)?
-    /// How the connection came about.
+    /// How the connection was established: directly, by callback or through a relay.
     package internal(set) var path = LinkPath.direct
 
-    // Accepting.
+    // The source of credentials for an inbound link.
     var credentials: CredentialSource?
 
-    /// Bytes of a record that isn't complete.
+    /// The received bytes of an incomplete record.
     var partial = ByteBuffer()
-    /// Opened records of the read at hand.
+    /// The decrypted records of the current read.
     var plaintext = ByteBuffer()
     /// The events of the current read's frames, and where in `plaintext` their record begins.
     var events: [(event: SessionEvent, base: Int)] = []
-    /// Ends that got payload in the read at hand.
+    /// The streams that have received payload during the current read.
     var touched: [LinkStream] = []
 
-    /// Sealed records of this turn.
+    /// The encrypted records of this event loop iteration, waiting to be flushed.
     var output = ByteBuffer()
     var isFlushScheduled = false
     var streams: [StreamID: LinkStream] = [:]
-    /// Streams that have something to send, and credit, but no room in the output.
+    /// The streams that have data to send and flow-control credit, and are waiting for room in the output.
     var waiting = CircularBuffer<LinkStream>()
     var isServingWaiting = false
-    /// Counts the turns of streams that have waited in line.
+    /// The number of turns given to streams that waited in the queue without jumping it.
     var turnsInLine: UInt64 = 0
-    /// Messages of the workload's state that wait for room in the output; their bytes, and what went into it since the last
-    /// flush.
+    /// The state store messages waiting for room in the output. The next line counts their bytes, and the bytes passed to the
+    /// session since the last flush.
     var stateMessages = CircularBuffer<[UInt8]>()
     var (stateBytes, stateBytesGiven) = (0, 0)
-    /// Sockets that came for streams which nobody has attached yet.
+    /// The socket descriptors received for streams that haven't been attached yet.
     var borrowed: [StreamID: Int32] = [:]
-    /// Whether the peer borrows sockets, as it last said.
+    /// Whether the peer currently accepts passed socket descriptors, according to its last notice.
     var isPeerBorrowing = true
-    /// Whether the peer delivers a stream whose end it has without this link.
+    /// Whether the peer finishes delivering a stream whose end it has received, even after this link closes.
     package internal(set) var finishesStreams = false
     var receipts = LinkReceipts()
 
-    /// By number, until they are answered.
+    /// The unanswered pings, by number.
     var pings: [UInt64: LinkPing] = [:]
 
     var timer: Scheduled<Void>?
@@ -162,21 +159,21 @@ package final class PeerLink {
         case connecting
         case handshaking
         case established
-        /// `close` was called, or the peer said goodbye: what is sealed still leaves.
+        /// `close` was called or the peer sent GOODBYE. Records that are already encrypted are still sent.
         case closing
         case closed
     }
 
-    /// The first reason for the link's end.
+    /// The first recorded reason for closing the link.
     var ending: (reason: CloseReason, detail: String)?
 
-    /// With this much on its way, `write` refuses more.
+    /// The number of buffered output bytes at which `write` starts to apply back-pressure.
     static let outputBytesMaximum = 128 << 10
-    /// `write` takes more again below this.
+    /// The number of buffered output bytes at which back-pressure is released.
     static let outputBytesLow = 32 << 10
-    /// The best size of a large `write`.
+    /// The optimal size of a large `write`, in bytes.
     package static let writeBytes = 4 * LinkPace.turnBytesMaximum
-    /// Buffers above this are given back when idle.
+    /// The buffer capacity above which buffers are freed when the link is idle.
     static let retainedBytes = 32 << 10
 
     init(id: LinkID, sockets: SocketEvents, delegate: (any PeerLinkDelegate)?) {
@@ -185,18 +182,18 @@ package final class PeerLink {
         self.delegate = delegate
     }
 
-    /// The newest measurement.
+    /// The most recently measured round-trip time.
     package var roundTrip: MonotonicTime.Duration? { session?.roundTrip }
 
     /// Whether the link loses packets, and the kernel has refused BBR for it.
     package var lacksBBR: Bool { socket?.isBBRRefused == true }
 
-    /// Whether the session's keys depend on ML-KEM, too.
+    /// Whether the session's keys were derived with ML-KEM in addition to X25519.
     package var isHybrid: Bool { session?.isHybrid == true }
 
     package var streamCount: Int { streams.count }
 
-    /// The peer's address, where there is a connection.
+    /// The peer's address and port, or nil if there is no connection.
     package var remoteEndpoint: Endpoint? {
         guard let socket, socket.isLocal else { return socket?.remoteEndpoint }
         // A peer on a unix socket is reported by its TCP endpoint.
@@ -205,8 +202,8 @@ package final class PeerLink {
 
     // MARK: Control
 
-    /// Sends a control frame. Streams are opened by `openStream`; a `reset` also takes the stream's end
-    /// away, without telling it.
+    /// Sends a control frame. Use `openStream` to open a stream. A `reset` frame also removes the stream, without notifying its
+    /// `StreamEnd`.
     package func send(_ frame: ControlFrame) {
         guard phase == .established else { return }
         if case .reset(let stream, let reason) = frame { return reset(stream, reason) }
@@ -215,21 +212,21 @@ package final class PeerLink {
         scheduleFlush()
     }
 
-    /// Measures a round trip through the session: `answered` gets it, or nil where the link ends before, or
-    /// too many are on their way already.
+    /// Measures the session's round-trip time and passes it to `answered`. The result is nil if the link closes first or too many
+    /// pings are outstanding.
     ///
-    /// - Parameter isLarge: full packets go ahead of the ping and of its answer.
+    /// - Parameter isLarge: whether full-size packets precede the ping and its answer.
     package func ping(isLarge: Bool = false, _ answered: @escaping (MonotonicTime.Duration?) -> Void) {
         let now = MonotonicTime.current()
         guard phase == .established, pings.count < Limits.linkPingsMaximum,
             let number = session?.ping(at: now, isLarge: isLarge)
         else { return answered(nil) }
         pings[number] = LinkPing(sent: now, answered: answered)
-        // Not at the end of the turn, whose other work would count as round-trip time.
+        // Flush immediately, because the rest of this event loop iteration would otherwise count as round-trip time.
         flush()
     }
 
-    /// Shows the peer a new certificate, in a new handshake inside the session.
+    /// Presents a new certificate to the peer, in a new handshake inside the session.
     package func renew(_ credential: Credential) {
         self.credential = credential
         guard phase == .established else { return }
@@ -237,7 +234,7 @@ package final class PeerLink {
         scheduleFlush()
     }
 
-    /// Says goodbye and closes. The streams' ends are reset with `reason`; `linkClosed` follows.
+    /// Sends GOODBYE and closes the link. All streams are reset with `reason`, and `linkClosed` is called afterwards.
     package func close(_ reason: CloseReason) {
         guard phase != .closing, phase != .closed else { return }
         if ending == nil { ending = (reason, "closed locally") }
@@ -257,8 +254,8 @@ package final class PeerLink {
 
     // MARK: Streams
 
-    /// Opens a stream; data may follow at once. Nil where the session isn't there, or its limit is
-    /// reached.
+    /// Opens a stream, on which data may be sent immediately. Returns nil if the session isn't established or has reached its
+    /// stream limit.
     package func openStream(
         _ open: FlowOpen, permit: FlowPermit, end: any StreamEnd
     ) -> StreamID? {
@@ -271,14 +268,14 @@ package final class PeerLink {
         return id
     }
 
-    /// The stream's bytes go to `end` from now on, in place of who opened it.
+    /// Makes `end` the receiver of the stream's data, replacing the one that opened the stream.
     package func hand(_ id: StreamID, to end: any StreamEnd) {
         guard let stream = streams[id] else { return end.receiveReset(.sessionLost) }
         stream.end = end
     }
 
-    /// Connects an inbound stream to its local socket; the bytes that it holds come at once, inside this
-    /// call. Where the stream is gone by now, the end is reset inside this call.
+    /// Connects an inbound stream to its local socket, and delivers any buffered data during this call. If the stream has already
+    /// closed, `end` is reset during this call.
     package func attach(_ id: StreamID, permit: FlowPermit, end: any StreamEnd) {
         guard phase == .established, let isDatagram = session?.isDatagram(id) else {
             return end.receiveReset(.sessionLost)
@@ -297,17 +294,17 @@ package final class PeerLink {
         forgetIfEnded(id)
     }
 
-    /// Ends our half of the stream, after what was written.
+    /// Closes the stream's sending direction after the data already written.
     ///
-    /// Where the last `write` said false the link may keep bytes, which the permit must outlive: call
-    /// this, and report the flow's end, after `becameSendable`.
+    /// If the last `write` returned false, the link may still hold bytes that need a valid permit. In that case, wait for
+    /// `becameSendable` before calling this method and reporting the flow as closed.
     package func finish(_ id: StreamID) {
         guard let stream = streams[id], !stream.wantsFinish else { return }
         stream.wantsFinish = true
         finishIfEmpty(stream)
     }
 
-    /// Ends the stream at once; its end isn't called again.
+    /// Resets the stream immediately. Its `StreamEnd` receives no further calls.
     package func reset(_ id: StreamID, _ reason: CloseReason) {
         streams[id]?.isGone = true
         streams[id] = nil
@@ -316,13 +313,13 @@ package final class PeerLink {
         scheduleFlush()
     }
 
-    /// The local socket took `count` bytes of what the stream's end received.
+    /// Reports that the local socket has accepted `count` of the stream's received bytes.
     package func consumed(_ count: Int, on id: StreamID) {
         session?.consumed(count, on: id, at: readTime)
         scheduleFlushIfPending()
     }
 
-    /// The time of the read at hand, or now.
+    /// The time of the read being processed, or the current time outside a read.
     var readTime: MonotonicTime { currentRead ?? MonotonicTime.current() }
     var currentRead: MonotonicTime?
 }
@@ -334,24 +331,24 @@ struct LinkPing {
     func answered(at now: MonotonicTime) { answered(now - sent) }
 }
 
-/// A stream of this link, and what it has still to send.
+/// A stream of a link, with the data that it has yet to send.
 final class LinkStream {
     let id: StreamID
     let permit: FlowPermit
     var end: any StreamEnd
     let isDatagram: Bool
-    /// Bytes that had no credit or no room.
+    /// The bytes that are waiting for flow-control credit or for room in the output.
     var queue: ByteBuffer?
     var datagrams: [(bytes: ByteBuffer, port: UInt16?)] = []
-    /// The datagram port that the peer was last told.
+    /// The datagram port that was last sent to the peer.
     var statedPort: UInt16?
     var wantsFinish = false
-    /// False from this side's OPEN until the peer's ACCEPTED.
+    /// Whether the peer has accepted the stream. False between sending OPEN and receiving ACCEPTED.
     var isAccepted = true
-    /// `write` said false.
+    /// Whether `write` has returned false, so that the writer is waiting for `becameSendable`.
     var isBlocked = false
     var isWaiting = false
-    /// The link's `turnsInLine` when the stream last went first.
+    /// The value of the link's `turnsInLine` when this stream last jumped the queue.
     var wentFirstAt: UInt64?
     var isFirst = false
     var isTouched = false
@@ -371,7 +368,7 @@ package struct LinkCounters: Hashable, Sendable {
     package var session = SessionCounters()
     package var streamsOpened: UInt64 = 0
     package var datagramsDropped: UInt64 = 0
-    /// Turns of the event loop that wrote, and that read.
+    /// The number of event loop iterations that wrote to the socket, and that read from it.
     package var writes: UInt64 = 0
     package var reads: UInt64 = 0
 }

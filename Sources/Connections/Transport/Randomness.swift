@@ -2,12 +2,12 @@ import Glibc
 import Identity
 
 extension SecretBytes {
-    /// 32 bytes of the kernel's randomness, which no other memory has held.
+    /// Returns 32 random bytes from the kernel, written directly into secret storage without an intermediate copy.
     package static func random() -> SecretBytes { random(count: 32) }
 
     static func random(count: Int) -> SecretBytes {
         SecretBytes(count: count) { out in
-            // At most 256 bytes come at once, whole, as soon as the kernel has any (getentropy(3)).
+            // getentropy(3) fills the whole buffer, of at most 256 bytes, once the kernel's random source is ready.
             precondition(getentropy(out.baseAddress!, out.count) == 0, "getentropy failed")
         }
     }

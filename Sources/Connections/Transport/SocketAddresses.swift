@@ -1,4 +1,4 @@
-// Endpoints as NIO spells them.
+// Conversions between `Endpoint` and NIO's `SocketAddress`.
 
 import Identity
 import NIOCore
@@ -7,7 +7,7 @@ import SidecarProtocol
 import SystemIO
 
 extension Endpoint {
-    /// Nil for a unix socket's address. IPv4 inside IPv6 (`::ffff:…`) becomes IPv4.
+    /// Converts a NIO address, or returns nil for a Unix socket address. An IPv4-mapped IPv6 address (`::ffff:…`) becomes IPv4.
     package init?(_ address: SocketAddress) {
         let endpoint = address.withSockAddr { raw, size in
             Endpoint(raw: UnsafeRawBufferPointer(start: raw, count: size))

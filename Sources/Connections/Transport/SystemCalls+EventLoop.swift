@@ -1,4 +1,4 @@
-// The system calls that a NIO event loop and its channels need: on unix sockets that it was given, or on the network.
+// The system calls that a NIO event loop and its channels need, either for inherited Unix sockets only or for network access.
 
 import CLinuxShims
 import Glibc

@@ -1,13 +1,13 @@
-// Threads and their lock. Sidecar and node have an event loop each, and a few threads of this kind beside it.
+// Minimal threads and their lock. The sidecar and the node each run a few such threads beside their event loop.
 
 import CLinuxShims
 import Glibc
 import Primitives
 import SystemIO
 
-/// A mutex with its condition.
+/// A mutex with an associated condition variable.
 ///
-/// `@unchecked Sendable`: the pthread objects are made for sharing; they live at fixed addresses.
+/// `@unchecked Sendable` is safe because pthread objects are designed to be shared, and these are stored at fixed addresses.
 package final class ThreadLock: @unchecked Sendable {
     private let mutex = UnsafeMutablePointer<pthread_mutex_t>.allocate(capacity: 1)
     private let condition = UnsafeMutablePointer<pthread_cond_t>.allocate(capacity: 1)
@@ -44,7 +44,7 @@ package final class ThreadLock: @unchecked Sendable {
     /// Waits for `notify`, with the lock held before and after.
     package func wait() { pthread_cond_wait(condition, mutex) }
 
-    /// - Returns: false when the time has passed.
+    /// Waits for `notify`, with the lock held before and after. Returns false if `duration` elapses first.
     package func wait(atMost duration: MonotonicTime.Duration) -> Bool {
         var end = timespec()
         clock_gettime(CLOCK_MONOTONIC, &end)

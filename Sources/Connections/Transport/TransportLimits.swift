@@ -1,14 +1,14 @@
 import Primitives
 
-/// The limits of sockets and files that sidecar and node have alike.
+/// Limits on sockets and files that apply to both the sidecar and the node.
 extension Limits {
-    /// Connections to an admin socket at one time, and the body of one request.
+    /// The maximum number of concurrent connections to an admin socket, and the maximum size of a request body.
     package static let adminConnectionsMaximum = 32
     package static let adminBodyBytesMaximum = 65_536
-    /// Round trips that are measured on one link at once.
+    /// The maximum number of unanswered pings on one link.
     package static let linkPingsMaximum = 16
-    /// Bytes that are read of the answer to a request that this process makes.
+    /// The maximum number of bytes read from the response to an outgoing HTTP POST.
     package static let postAnswerBytesMaximum = 65_536
-    /// A log is begun again past this size; one older file stays.
+    /// The size in bytes above which a log file is rotated. One older file is kept.
     package static let logBytesMaximum = 1 << 20
 }

@@ -1,14 +1,14 @@
 import Workloads
 
 extension Announcement {
-    /// The extension with the instance's tag.
+    /// The key of the announcement extension that holds the instance's tag.
     private static let instanceKey = "instance"
 
     package mutating func mark(tag: InstanceTag?) {
         extensions[Announcement.instanceKey] = tag.map { InstanceStatement($0).encoded }
     }
 
-    /// Nil from an instance that has its workload's address.
+    /// The instance's tag, or nil if the instance uses its workload's shared address.
     package var tag: InstanceTag? {
         extensions[Announcement.instanceKey].flatMap { InstanceStatement(parsing: $0) }?.tag
     }

@@ -1,11 +1,11 @@
-// Which of an announcement's endpoints are a relay's. They stand among the others, so that a reader that doesn't know
-// this extension reaches the callee by them, too.
+// Marks which of an announcement's endpoints belong to relays. Relay endpoints are listed with the others, so that a reader that
+// doesn't know this extension can still use them.
 
 import Identity
 import Primitives
 
 extension Announcement {
-    /// The extension with a byte, with a bit for each endpoint from the lowest on.
+    /// The key of the extension that marks relay endpoints. Its value is one byte, in which bit N is set if endpoint N is a relay.
     private static let relaysKey = "relays"
 
     package mutating func mark(relays: Set<Endpoint>) {
@@ -16,7 +16,7 @@ extension Announcement {
 
     /// The relays for a callee that can't be connected to directly.
     package var relays: [Endpoint] { endpoints(areRelays: true) }
-    /// Where the callee itself listens, or its host's node.
+    /// The endpoints on which the callee itself, or its host's node, listens. Excludes relays.
     package var ownEndpoints: [Endpoint] { endpoints(areRelays: false) }
 
     private func endpoints(areRelays: Bool) -> [Endpoint] {

@@ -1,14 +1,14 @@
 import Workloads
 
 extension Announcement {
-    /// The extension with the zone's name.
+    /// The key of the announcement extension that holds the zone's name.
     private static let zoneKey = "zone"
 
     package mutating func mark(zone: Zone?) {
         extensions[Announcement.zoneKey] = zone.map { Array($0.name.utf8) }
     }
 
-    /// Nil where the host's operator has named none, and from older sidecars.
+    /// The zone of the instance's host. Nil if the operator hasn't configured one, or the sidecar is of an older release.
     package var zone: Zone? {
         extensions[Announcement.zoneKey].flatMap { Zone(String(decoding: $0, as: UTF8.self)) }
     }

@@ -1,13 +1,13 @@
-// A sidecar's signed description of itself on a topic; docs/internals/wire.md lists the fields.
+// A sidecar's signed description of itself, published on a topic. docs/internals/wire.md lists the fields.
 //
 // Theory of operation
 //
-//   Relays store and forward an announcement's own bytes, and believe none of it before `verify`: its
-//   certificate, which it names by hash, must have been verified against the trust bundle, must name
-//   the same instance and static key, must grant the topic, and must not have ended.
+//   Relays store and forward an announcement's original bytes, and trust none of it until `verify` succeeds. The
+//   certificate, which the announcement identifies by hash, must have been verified against the trust bundle, must
+//   have the same instance and static key, must grant the topic, and must not have expired.
 //
-//   Of one instance the greatest (incarnation, sequence) counts. The time to live runs on the
-//   receiver's clock from the moment of receipt, and is cut off where the certificate ends.
+//   Among one instance's announcements, the greatest (incarnation, sequence) wins. The time to live is measured on
+//   the receiver's clock from the time of receipt, and is capped at the certificate's expiry.
 
 import Identity
 import Primitives
@@ -18,30 +18,30 @@ package struct Announcement: Hashable, Sendable {
     package var instance: InstanceID
     package var incarnation: UInt64
     package var sequence: UInt64
-    /// To the millisecond; at most `Limits.announcementLifeMaximum`.
+    /// How long the announcement is valid, with millisecond precision. At most `Limits.announcementLifeMaximum`.
     package var timeToLive: MonotonicTime.Duration
-    /// Where its sidecar listens; at least one.
+    /// The endpoints at which the instance's sidecar can be reached. Never empty.
     package var endpoints: [Endpoint]
     package var staticKey: X25519PublicKey
-    /// Versions of the wire that it speaks.
+    /// The wire protocol versions that the sidecar supports.
     package var versions: ClosedRange<UInt8>
-    /// A bit each, such as `acceptsGuests`.
+    /// A set of capability bits, such as `acceptsGuests`.
     package var capabilities: UInt64 = 0
-    /// In thousandths of the instance's capacity.
+    /// The instance's load, in thousandths of its capacity.
     package var load: UInt16 = 0
     package var extensions: [String: [UInt8]] = [:]
-    /// `Certificate.hash` of its leaf.
+    /// The `Certificate.hash` of the announcer's leaf certificate.
     package var certificateHash: [UInt8]
 
     package private(set) var version = StructureVersion()
-    /// Fields of a later version, kept as they came.
+    /// The fields of a later format version, preserved unchanged.
     package private(set) var unknown: [CBOR.Pair] = []
     /// The signed bytes; nil for an unsigned announcement.
     private var signed: SignedBytes?
 
-    /// Not yet signed: identity, instance and static key are the certificate's.
+    /// Creates an unsigned announcement with the identity, instance and static key of `certificate`.
     ///
-    /// - Parameter certificate: one's own leaf, or a node's own; another kind is a programmer's error.
+    /// - Parameter certificate: the announcer's own leaf or node certificate. Any other kind is a programming error.
     package init(
         topic: TopicID, certificate: Certificate, incarnation: UInt64, sequence: UInt64,
         timeToLive: MonotonicTime.Duration, endpoints: [Endpoint], versions: ClosedRange<UInt8>
@@ -61,7 +61,7 @@ package struct Announcement: Hashable, Sendable {
         self.versions = versions
     }
 
-    /// The bytes to publish. Refuses what no receiver would accept.
+    /// Signs the announcement and returns the bytes to publish. Throws if receivers would reject the encoding.
     package func signed(by key: SigningKeyPair) throws(AnnouncementError) -> [UInt8] {
         let bytes = SignedBytes(body: body(), context: .announcement, signedBy: key).encoded()
         _ = try Announcement(canonical: bytes)
@@ -70,9 +70,10 @@ package struct Announcement: Hashable, Sendable {
 
     // MARK: Verification
 
-    /// Whether this announcement is its certificate's own.
+    /// Throws unless the announcement matches `certificate`, is signed with its key, and is on a topic that it grants. An expired
+    /// certificate is rejected too.
     ///
-    /// - Parameter certificate: a leaf that `TrustBundle.verify` has accepted, with the same `skew`.
+    /// - Parameter certificate: a leaf that `TrustBundle.verify` has accepted with the same `skew`.
     package func verify(
         certificate: Certificate, discoveryKey: DiscoveryKey, at now: WallTime,
         skew: MonotonicTime.Duration = Limits.peerClockSkew
@@ -90,10 +91,9 @@ package struct Announcement: Hashable, Sendable {
         }
     }
 
-    /// How long the announcement is valid from now on: what is left of its time to live, or less where its certificate
-    /// ends before.
+    /// Returns how long the announcement remains valid: the rest of its time to live, capped at its certificate's expiry.
     ///
-    /// - Parameter age: how long others have held it.
+    /// - Parameter age: how long others have already held the announcement.
     package func life(
         under certificate: Certificate, at now: WallTime, age: MonotonicTime.Duration = .seconds(0),
         skew: MonotonicTime.Duration = Limits.peerClockSkew
@@ -102,11 +102,11 @@ package struct Announcement: Hashable, Sendable {
         let end = certificate.notAfter + skew
         guard now < end else { return .seconds(0) }
         let (rest, over) = end.milliseconds.subtractingReportingOverflow(now.milliseconds)
-        // In milliseconds: a lifetime of millennia would overflow as nanoseconds.
+        // Compare in milliseconds, because a lifetime of millennia would overflow as nanoseconds.
         return .milliseconds(over ? left : min(left, UInt64(rest)))
     }
 
-    /// Whether this one takes the place of `other`, of the same instance and topic.
+    /// Returns whether this announcement is newer than `other`, which must be for the same instance and topic.
     package func supersedes(_ other: Announcement) -> Bool {
         (incarnation, sequence) > (other.incarnation, other.sequence)
     }
@@ -138,7 +138,7 @@ extension Announcement {
         static let certificateHash: UInt64 = 14
     }
 
-    /// The bytes that are signed. A value of zero or none is left out where it may be.
+    /// Returns the bytes that are signed. Optional fields are omitted if they are zero or empty.
     private func body() -> [UInt8] {
         var written = VersionedFields(version: version, unknown: unknown)
         written.known[Key.topic] = .bytes(topic.bytes)
@@ -175,7 +175,7 @@ extension Announcement {
         version = read.version
         unknown = read.unknown
         self.signed = signed
-        // Each value has only one valid encoding.
+        // Reject a non-canonical encoding, because each value must have exactly one.
         guard body() == signed.body else { throw .invalid(field: "encoding") }
     }
 
@@ -215,12 +215,12 @@ extension CBORFields {
 }
 
 extension Endpoint {
-    /// Address and port in network order: 6 bytes for IPv4, 18 for IPv6.
+    /// The address and port in network byte order: 6 bytes for IPv4, 18 for IPv6.
     var packed: [UInt8] {
         address.bytes + [UInt8(port >> 8), UInt8(truncatingIfNeeded: port)]
     }
 
-    /// Nil for another length, and for port 0.
+    /// Decodes a packed endpoint. Returns nil if the length isn't 6 or 18 bytes, or if the port is 0.
     init?(packed bytes: [UInt8]) {
         guard bytes.count > 2, let address = IPAddress(Array(bytes.dropLast(2))) else { return nil }
         let port = UInt16(bytes[bytes.count - 2]) << 8 | UInt16(bytes[bytes.count - 1])

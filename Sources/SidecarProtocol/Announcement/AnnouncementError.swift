@@ -8,7 +8,7 @@ package enum AnnouncementError: VersionedFieldsError, Equatable, Sendable, Custo
     case invalid(field: String)
     case unknownCriticalField(UInt64)
     case needsReader(version: UInt64)
-    /// The certificate at hand isn't the one that it names, or names somebody else.
+    /// The supplied certificate isn't the one that the announcement refers to, or has a different identity or instance.
     case wrongCertificate
     case wrongStaticKey
     /// The announcement's certificate has no right to announce on this topic.

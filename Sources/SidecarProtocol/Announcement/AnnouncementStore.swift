@@ -1,17 +1,17 @@
-// The announcements that a node holds, and their verification.
+// Stores and verifies the announcements that a node holds.
 //
 // Theory of operation
 //
-//   Nothing is stored or relayed that wasn't verified: the chain against the trust bundle, the
-//   announcement against its certificate. An announcement whose certificate isn't at hand waits in a
-//   short queue until the certificate comes, and is forgotten when the queue is full.
+//   Only verified data is stored or relayed: the chain is checked against the trust bundle, and the announcement
+//   against its certificate. An announcement whose certificate is missing waits for it in a short queue, and is
+//   dropped if that queue is full.
 //
-//   Of one instance the highest incarnation counts, and on one topic the highest sequence. A tombstone
-//   buries exactly its incarnation, up to its sequence. Both are remembered for as long as somebody may
-//   still hold what they judge, across restarts of the node too. An instance that may announce nothing
-//   leaves nothing: however many have run, those that run cost the same.
+//   For each instance the highest incarnation wins, and on each topic the highest sequence number. A tombstone
+//   cancels exactly one incarnation, up to its sequence number. Incarnations and tombstones are remembered, also
+//   across restarts of the node, for as long as any host may still hold the announcements that they cancel. An
+//   instance that may not announce on any topic leaves no state, so past instances add no cost for running ones.
 //
-//   The time to live runs on this host's monotonic clock from receipt.
+//   The time to live is measured on this host's monotonic clock, from the time of receipt.
 
 import Identity
 import Overlay
@@ -38,16 +38,16 @@ package struct AnnouncementStore: Sendable {
         fileprivate let arrived: MonotonicTime
         fileprivate let ageAtArrival: MonotonicTime.Duration
 
-        /// How long it has been held, here and by those it came through.
+        /// Returns how long the announcement has been held, by this node and by the nodes that relayed it.
         package func age(at now: MonotonicTime) -> MonotonicTime.Duration {
             ageAtArrival + (now - arrived)
         }
     }
 
-    /// The state that outlives an instance's announcements.
+    /// The per-instance state that outlives its announcements: the highest incarnation seen, and any tombstone.
     package struct Memory: Hashable, Sendable {
         package var incarnation: UInt64
-        /// When all of the instance's announcements have expired, on every host.
+        /// The time by which all of the instance's announcements will have expired on every host.
         package var until: MonotonicTime
         package var tombstone: StoredTombstone?
         /// The topics on which the instance is announced now.
@@ -74,18 +74,18 @@ package struct AnnouncementStore: Sendable {
     }
 
     package enum Verdict: Equatable, Sendable {
-        /// New, and to be relayed.
+        /// The announcement is new. It was stored, and should be relayed.
         case stored(Announcement)
-        /// Known already, or older than what is known.
+        /// The announcement is already known, expired, or older than the stored one.
         case stale
-        /// The announcement's certificate must be asked for.
+        /// The announcement is queued until its certificate arrives. The caller must request the certificate.
         case waits(certificateHash: [UInt8])
         case refused(StoreRefusal)
     }
 
     private var bundle: TrustBundle
     private let discoveryKey: DiscoveryKey
-    /// Where hosts announce themselves.
+    /// The topic on which hosts announce themselves.
     package let hostsTopic: TopicID
     private let capacity: NodeCapacity
     private var chains: [[UInt8]: Chain] = [:]
@@ -93,7 +93,7 @@ package struct AnnouncementStore: Sendable {
     private var waiting: [Waiting] = []
     package private(set) var memories: [InstanceID: Memory]
     package private(set) var announcementCount = 0
-    /// Never later than the first expiry.
+    /// A lower bound on the time at which the next announcement expires.
     package private(set) var nextExpiry: MonotonicTime?
 
     package init(
@@ -111,9 +111,9 @@ package struct AnnouncementStore: Sendable {
         }
     }
 
-    /// Keeps what a later bundle of the same domain still trusts, and drops the rest.
+    /// Switches to a newer trust bundle of the same domain, and drops the certificates and announcements that it no longer trusts.
     ///
-    /// - Returns: false where it is another domain's, and nothing was changed.
+    /// - Returns: false, without changing anything, if the bundle or discovery key belongs to another domain.
     package mutating func follow(
         _ bundle: TrustBundle, _ discoveryKey: DiscoveryKey, at now: Now
     ) -> Bool {
@@ -160,7 +160,7 @@ package struct AnnouncementStore: Sendable {
         burials.filter { $0.topics.contains(topic) }
     }
 
-    /// The id of the bytes as they were signed.
+    /// Returns the gossip update ID of a signed message: the first 8 bytes of its SHA-256 hash.
     package static func updateID(of signed: [UInt8]) -> UpdateID {
         SHA256.hash(signed).prefix(8).reduce(0) { $0 << 8 | UInt64($1) }
     }
@@ -170,9 +170,9 @@ package enum StoreRefusal: Error, Equatable, Sendable, CustomStringConvertible {
     case certificate(CertificateError)
     case untrusted(TrustError)
     case announcement(AnnouncementError)
-    /// The instance lives on, or has lived, in a higher incarnation.
+    /// The announcement is from an older sidecar process: the instance has already reached this higher incarnation.
     case replaced(incarnation: UInt64)
-    /// The instance has said itself that this incarnation has ended.
+    /// The instance's own tombstone says that this incarnation has exited.
     case buried(incarnation: UInt64)
     case full(String, limit: Int)
     /// A guest has announced itself as a host.
@@ -192,7 +192,7 @@ package enum StoreRefusal: Error, Equatable, Sendable, CustomStringConvertible {
 }
 
 extension StoreRefusal {
-    /// No honest node would have passed it on, whatever trust bundle it has.
+    /// Whether the refusal indicates a forgery: no honest node would have relayed the announcement, whichever trust bundle it has.
     package var isForgery: Bool {
         switch self {
         case .announcement(let error):
@@ -208,7 +208,7 @@ extension StoreRefusal {
 // MARK: - Certificates
 
 extension AnnouncementStore {
-    /// Verifies a chain and keeps it, for what is announced under it.
+    /// Verifies a certificate chain and caches it, so that announcements that refer to it can be verified.
     package mutating func admit(
         leaf: [UInt8], issuer: [UInt8], at now: Now
     ) throws(StoreRefusal) -> Chain {
@@ -223,7 +223,7 @@ extension AnnouncementStore {
         return chain
     }
 
-    /// Verifies a chain, and keeps nothing of it.
+    /// Verifies a certificate chain without caching it.
     package func verify(leaf: [UInt8], issuer: [UInt8], at now: Now) throws(StoreRefusal) -> Chain {
         let pair: CertificateChain
         do {
@@ -236,7 +236,7 @@ extension AnnouncementStore {
             verified: verified, topics: pair.leaf.topics.map { TopicID(name: $0, key: discoveryKey) })
     }
 
-    /// The announcements that waited for this certificate, to be handed to `accept` again.
+    /// Removes and returns the announcements that were waiting for this certificate. The caller passes them to `accept` again.
     package mutating func takeWaiting(
         for certificateHash: [UInt8], at now: MonotonicTime
     ) -> [(bytes: [UInt8], age: MonotonicTime.Duration)] {
@@ -246,7 +246,7 @@ extension AnnouncementStore {
         return ready
     }
 
-    /// Drops chains that have ended, or that no announcement names.
+    /// Drops cached chains that have expired or that no announcement refers to.
     private mutating func forgetUnusedChains(at now: Now) {
         var used: Set<[UInt8]> = []
         for topic in entries.values {
@@ -265,8 +265,8 @@ extension AnnouncementStore.Chain {
 // MARK: - Announcements
 
 extension AnnouncementStore {
-    /// Whether `accept` would store these bytes; nothing is changed. Announcements of one's own
-    /// registration are checked together before the first of them is stored.
+    /// Verifies an announcement without storing it. Returns nil if its certificate is unknown. This lets all announcements of a
+    /// local registration be checked before any of them is stored.
     package func check(
         _ bytes: [UInt8], at now: Now
     ) throws(StoreRefusal) -> (Announcement, Chain)? {
@@ -292,7 +292,9 @@ extension AnnouncementStore {
         return (announcement, chain)
     }
 
-    /// - Parameter age: for how long others have held it.
+    /// Verifies an announcement and stores it if it is new.
+    ///
+    /// - Parameter age: how long other nodes have already held the announcement.
     package mutating func accept(
         _ bytes: [UInt8], age: MonotonicTime.Duration = .seconds(0), at now: Now
     ) -> Verdict {
@@ -337,7 +339,7 @@ extension AnnouncementStore {
         return .waits(certificateHash: announcement.certificateHash)
     }
 
-    /// Notes that the instance has come to this incarnation.
+    /// Records that the instance has reached this incarnation, and retains that fact at least until `until`.
     private mutating func remember(
         _ instance: InstanceID, incarnation: UInt64, until: MonotonicTime, at now: MonotonicTime
     ) throws(StoreRefusal) {
@@ -354,8 +356,9 @@ extension AnnouncementStore {
         memories[instance] = memory
     }
 
-    /// Makes room: drops expired entries, or else the oldest quarter of the instances that are no longer announced. At
-    /// worst a peer that missed such an end dials in vain, until the time to live is over.
+    /// Frees space by dropping expired instance records and, if that isn't enough, up to a quarter of the capacity from the
+    /// oldest instances that are no longer announced. At worst, a peer that missed such an instance's exit dials it in vain until
+    /// the time to live expires.
     private mutating func forgetOldest(at now: MonotonicTime) {
         memories = memories.filter { !$0.value.isOver(at: now) }
         let quarter = max(1, capacity.instances / 4)
@@ -365,12 +368,13 @@ extension AnnouncementStore {
     }
 }
 
-// MARK: - Ends
+// MARK: - Tombstones and expiry
 
 extension AnnouncementStore {
-    /// Buries what the tombstone names. Nil where the same or more is buried already, or nothing can be there.
+    /// Applies a tombstone, and removes the announcements that it cancels. Returns nil if an equal or newer tombstone is already
+    /// stored, or if the instance can't have any announcements.
     ///
-    /// - Parameter chain: of the leaf that signed it, verified.
+    /// - Parameter chain: the verified chain of the leaf that signed the tombstone.
     package mutating func bury(
         _ bytes: [UInt8], chain: Chain, at now: MonotonicTime
     ) throws(StoreRefusal) -> StoredTombstone? {
@@ -385,7 +389,7 @@ extension AnnouncementStore {
         {
             return nil
         }
-        // The last node to receive an announcement holds it for a full lifetime.
+        // Retain the tombstone for a full announcement lifetime, because the last node to receive an announcement holds it that long.
         try remember(
             tombstone.instance, incarnation: tombstone.incarnation, until: now + Limits.announcementLife,
             at: now)
@@ -403,8 +407,7 @@ extension AnnouncementStore {
         return burial
     }
 
-    /// Takes over what an earlier node of this user left on the disk. What can't be verified any more
-    /// is left out.
+    /// Restores the instance records that an earlier node process saved to disk. Tombstones that can no longer be verified are skipped.
     package mutating func restore(_ saved: [SavedMemory], at now: Now) {
         for item in saved where item.until > now.wall {
             let left = min(now.wall.duration(until: item.until), Limits.announcementLife)
@@ -413,7 +416,7 @@ extension AnnouncementStore {
                     item.instance, incarnation: item.incarnation, until: now.monotonic + left,
                     at: now.monotonic)) != nil
             else { return }
-            // Earlier nodes also kept tombstones of instances that could announce nothing.
+            // Skip tombstones of instances that couldn't announce on any topic, which earlier nodes also saved.
             guard let end = item.tombstone, (try? Certificate(canonical: end.leaf))?.topics.isEmpty == false,
                 let chain = try? admit(leaf: end.leaf, issuer: end.issuer, at: now)
             else { continue }
@@ -421,14 +424,14 @@ extension AnnouncementStore {
         }
     }
 
-    /// Forgets announcements whose time to live is over, by either clock.
+    /// Removes expired announcements, including those that are still waiting for their certificate.
     package mutating func expire(at now: MonotonicTime) {
         waiting.removeAll { $0.until <= now }
         if let nextExpiry, nextExpiry <= now { removeEntries { $0.expires <= now } }
     }
 
-    /// Forgets what nobody can hold any more, and certificates that have ended. It looks at everything, so it is
-    /// for now and then.
+    /// Removes expired certificates, and the records of instances whose announcements no host can still hold. This scans
+    /// everything, so it should be called only occasionally.
     package mutating func forget(at now: Now) {
         memories = memories.filter { !$0.value.isOver(at: now.monotonic) }
         chains = chains.filter { $0.value.isValid(at: now.wall) }

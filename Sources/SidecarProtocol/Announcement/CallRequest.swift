@@ -1,32 +1,33 @@
-// A caller that can't connect to its callee asks it to connect to the caller instead: an announcement for one reader.
+// A callback request, by which a caller that can't connect to its callee asks the callee to connect to it instead. It resembles
+// an announcement with a single reader.
 //
 // Theory of operation
 //
 //   caller ──▶ its node ──▶ (nodes between) ──▶ callee's node ──▶ callee
-//     ▲                                                             │ opens, verifies, decides
+//     ▲                                                             │ decrypts, verifies, decides
 //     └──────────── TCP, and the request's number ◀─────────────────┘
 //     └──────────── the handshake, which the caller begins ────────▶
 //
-//   It is sealed to the callee's static key by the Noise pattern N: the nodes between learn that a host wants something of
-//   an instance. What is inside proves itself by the caller's leaf, as an announcement does.
+//   The request is encrypted to the callee's static key with the Noise pattern N, so the nodes in between learn only that
+//   a host wants to reach an instance. Like an announcement, its content is authenticated by the caller's leaf certificate.
 
 import Identity
 import Primitives
 
-/// Identifies a requested call back: 16 random bytes, used once.
+/// Identifies a callback request: 16 random bytes that are used only once.
 package struct CallNumber: Hashable, Sendable {
     package let bytes: [UInt8]
 
-    /// Nil unless `bytes` are 16.
+    /// Creates a callback number, or returns nil unless there are exactly 16 bytes.
     package init?(_ bytes: [UInt8]) {
         guard bytes.count == 16 else { return nil }
         self.bytes = bytes
     }
 
-    /// Reads the number from a connection's first flight.
+    /// Reads the number from the first handshake message of a callback connection.
     package init(_ flight: FirstFlight) { bytes = flight.preamble.topic.bytes }
 
-    /// The first flight of the side that connects.
+    /// Returns the first message that the callee sends on a callback connection, which carries this number.
     package func flight(of domain: TrustDomainID, _ key: DiscoveryKey) -> [UInt8] {
         let versions = Preamble.versions
         let preamble = Preamble(
@@ -39,7 +40,7 @@ package struct CallNumber: Hashable, Sendable {
 package struct CallRequest: Hashable, Sendable {
     package var number: CallNumber
     package var callee: InstanceID
-    /// Where the caller, or its host's node, takes connections.
+    /// The endpoints at which the caller, or its host's node, accepts connections.
     package var endpoints: [Endpoint]
     package var time: WallTime
 
@@ -50,13 +51,15 @@ package struct CallRequest: Hashable, Sendable {
         self.time = time
     }
 
-    // MARK: Sealed
+    // MARK: Encryption
 
     private static let prologue = Array("mesh/1 call request".utf8)
 
+    /// Signs the request and encrypts it to the callee's static key.
+    ///
     /// - Parameters:
-    ///   - caller: who asks.
-    ///   - ephemeral: fresh, and for this request alone.
+    ///   - caller: the credential of the requesting sidecar.
+    ///   - ephemeral: a fresh key pair that is used for this request only.
     package func sealed(
         to callee: X25519PublicKey, by caller: Credential, ephemeral: X25519KeyPair
     ) throws(NoiseError) -> [UInt8] {
@@ -68,9 +71,9 @@ package struct CallRequest: Hashable, Sendable {
         return try state.writeMessage(payload: payload.encoded())
     }
 
-    /// Opens a request, and proves that its caller made it.
+    /// Decrypts a request, and verifies the caller's certificate chain and signature.
     ///
-    /// - Parameter keys: those that the callee has announced.
+    /// - Parameter keys: the static key pairs that the callee has announced.
     package static func opened(
         _ sealed: [UInt8], by keys: [X25519KeyPair], trusting bundle: TrustBundle, at now: WallTime
     ) throws(CallRefusal) -> (CallRequest, VerifiedIdentity) {
@@ -137,7 +140,7 @@ package enum CallRefusal: Error, Equatable, Sendable, CustomStringConvertible {
     case notAccepted(WorkloadName)
     case revoked(WorkloadName)
     case near(Endpoint)
-    /// An address that the caller's host has never named as its own.
+    /// The request names an address that the caller's host doesn't announce as its own.
     case foreign(Endpoint)
     case tooOften
 
@@ -161,26 +164,27 @@ package enum CallRefusal: Error, Equatable, Sendable, CustomStringConvertible {
 
 extension Limits {
     package static let callEndpointsMaximum = 3
-    /// Room for two certificates and the rest of a request.
+    /// The maximum size of an encrypted callback request, enough for two certificates and the other fields.
     package static let callRequestBytesMaximum = 2_560
-    /// The time from a request to the connection that it asks for.
+    /// How long a caller waits for the callee's connection after requesting a callback.
     package static let callBackDuration = MonotonicTime.Duration.seconds(5)
-    /// Requests that a callee opens at once, and each second after those.
+    /// The rate limit on callback requests that a callee decrypts: the burst size, and the rate per second.
     package static let callRequestsBurst = 64
     package static let callRequestsPerSecond: UInt64 = 16
 
-    /// Requests to call back that are remembered, to detect duplicates that come by another way; the oldest half goes at once.
+    /// The number of callback requests remembered to detect duplicates that arrive by another route. When the set is full, the
+    /// older half is dropped.
     static let passedCallsMaximum = 4_096
 }
 
-/// The newest numbers, so that each is passed on once.
+/// A bounded set of recent callback request numbers, so that each request is handled only once.
 package struct PassedCalls: Sendable {
     private var newer: Set<CallNumber> = []
     private var older: Set<CallNumber> = []
 
     package init() {}
 
-    /// - Returns: false where it is known.
+    /// Adds a number to the set. Returns false if it was already present.
     package mutating func insert(_ number: CallNumber) -> Bool {
         guard !newer.contains(number), !older.contains(number) else { return false }
         if newer.count >= Limits.passedCallsMaximum / 2 {

@@ -1,26 +1,26 @@
 import Identity
 import Primitives
 
-/// The end of one incarnation of an instance, signed by itself beforehand and left with its node, which
-/// publishes it the moment the process ends.
+/// A notice that one incarnation (sidecar process) of an instance has exited. The sidecar signs it in advance and leaves it with
+/// its node, which publishes it as soon as the process exits.
 ///
-/// It buries the announcements of that incarnation up to its sequence, and no others: neither those of
-/// a sidecar that takes its place, nor, replayed, those that came after it.
+/// A tombstone cancels only that incarnation's announcements, up to its sequence number. It doesn't affect a replacement
+/// sidecar's announcements, nor later ones if it is replayed.
 package struct Tombstone: Hashable, Sendable {
     package let instance: InstanceID
     package let incarnation: UInt64
-    /// The highest sequence that it buries.
+    /// The highest announcement sequence number that this tombstone cancels.
     package let sequence: UInt64
-    /// `Certificate.hash` of the leaf whose signing key signs it.
+    /// The `Certificate.hash` of the leaf whose key signs the tombstone.
     package let certificateHash: [UInt8]
-    /// The leaf's expiry, after which no announcement is left to bury.
+    /// The leaf certificate's expiry, after which no announcement remains to be cancelled.
     package let notAfter: WallTime
 
     private var signed: SignedBytes?
 
-    /// Not yet signed.
+    /// Creates an unsigned tombstone.
     ///
-    /// - Parameter certificate: one's own leaf; another kind is a programmer's error.
+    /// - Parameter certificate: the sidecar's own leaf certificate. Any other kind is a programming error.
     package init(certificate: Certificate, incarnation: UInt64, sequence: UInt64) {
         guard let instance = certificate.contents.instance else {
             preconditionFailure("only a leaf leaves a tombstone")
@@ -32,12 +32,12 @@ package struct Tombstone: Hashable, Sendable {
         self.sequence = sequence
     }
 
-    /// The bytes to leave with the node.
+    /// Signs the tombstone, and returns the bytes to register with the node.
     package func signed(by key: SigningKeyPair) -> [UInt8] {
         SignedBytes(body: body(), context: .tombstone, signedBy: key).encoded()
     }
 
-    /// Whether the instance itself signed it.
+    /// Throws unless the tombstone was signed by the instance that it names.
     ///
     /// - Parameter certificate: a leaf that `TrustBundle.verify` has accepted.
     package func verify(certificate: Certificate) throws(AnnouncementError) {

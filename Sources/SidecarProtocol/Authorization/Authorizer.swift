@@ -1,16 +1,15 @@
-// Authorization of flows. Default deny: a flow needs a rule that allows it, at both ends.
+// Authorization of flows. The default is to deny: a flow needs a rule that allows it at both ends.
 //
-// Both sidecars decide for themselves and never on the other's word: the caller's by `calls`, the
-// callee's by `serves` and `accepts`. The domain's signed policy then takes away, and nothing gives what
-// the configurations don't. Each end also needs its own certificate to be valid and its peer's to be, and
-// a peer that has stated an equal policy head within the lease. While a newer policy is on its way from
-// one to the other, each goes on by the newest that it has.
+// Each sidecar decides independently and never relies on the other's decision: the caller's uses `calls`, and the callee's uses
+// `serves` and `accepts`. The domain's signed policy can only restrict what the configurations allow. Each end also requires both
+// certificates to be valid, and the peer to have reported a matching policy head (version) within the lease. While a newer policy
+// propagates between them, each end enforces the newest one that it has.
 
 import Identity
 import Primitives
 import Workloads
 
-/// The answer to one question, with the rule that decided it as records print it.
+/// The result of an authorization check, with the deciding rule as it appears in flow records.
 package struct Decision: Hashable, Sendable {
     package let isAllowed: Bool
     package let rule: String
@@ -27,24 +26,25 @@ package struct Decision: Hashable, Sendable {
     }
 }
 
-/// Decides a sidecar's flows by its configuration, certificate and policy. Every change raises the gate's epoch.
+/// Authorizes a sidecar's flows from its configuration, certificate and policy. Every change to these increments the decision
+/// epoch, which invalidates existing permits.
 package struct Authorizer {
     package let gate: DecisionGate
     @Boxed package private(set) var configuration: WorkloadConfiguration
     private var rules: ConfiguredRules
-    /// Where the program listens, for a configuration that doesn't say.
+    /// The discovered ports on which the program listens. Used if the configuration doesn't list its ports.
     package private(set) var found: [ServicePort] = []
-    /// This sidecar's own end of validity and policy head; nil before its first certificate.
+    /// This sidecar's identity, certificate expiry and required policy. Nil until its first certificate arrives.
     package private(set) var standing: Standing?
-    /// Nil before the first signed policy.
+    /// The signed policy being enforced, or nil until the first one arrives.
     package private(set) var policy: PolicyInForce?
 
     package struct Standing: Hashable {
         package var notAfter: WallTime
-        /// The newest policy that our certificate names; no older one is used for decisions.
+        /// The newest policy that our certificate refers to. No older policy is used for decisions.
         package var head: PolicyHead
         @Boxed package var subject: PolicySubject
-        /// The domain's id, which serves as the head before any policy.
+        /// The trust domain's ID, from which the initial policy head is derived before any policy exists.
         package var domain: TrustDomainID
 
         package init(notAfter: WallTime, head: PolicyHead, subject: PolicySubject, domain: TrustDomainID) {
@@ -55,17 +55,18 @@ package struct Authorizer {
         }
     }
 
-    /// The other end of a flow, as its session proves it.
+    /// The peer at the other end of a flow, as authenticated by its session.
     package struct Peer: Hashable {
         @Boxed package var subject: PolicySubject
-        /// The end of its certificate, the allowed skew included.
+        /// The expiry of the peer's certificate, including the allowed clock skew.
         package var notAfter: WallTime
-        /// The head that it last stated, and when.
+        /// The policy head (version) that the peer last reported, and the time of that report.
         package var head: PolicyHead?
         package var statedAt: MonotonicTime
-        /// Whether the peer has ever stated a head equal to ours.
+        /// Whether the peer has ever reported a policy head equal to ours.
         package var hasAgreed: Bool
-        /// A lease after the peer last stated an equal head; until then, a lease after the session began.
+        /// The time at which the lease expires: one lease period after the peer last reported a matching policy head, or after
+        /// the session began if it hasn't yet.
         package var leaseEnd: MonotonicTime
 
         package init(
@@ -114,19 +115,22 @@ package struct Authorizer {
         gate.raise()
     }
 
-    /// A beacon came. Nothing that was denied is allowed by an old epoch, so none is raised.
+    /// Extends the policy's freshness after a beacon arrives. The decision epoch isn't incremented, because an extension
+    /// invalidates no existing permit.
     package mutating func prolong(until end: MonotonicTime?) { policy?.freshUntil = end }
 
-    /// Something else that a decision rests on has changed: a peer's verdict, a certificate's end.
+    /// Increments the decision epoch after another input of authorization has changed, such as a peer's verdict or a
+    /// certificate's expiry.
     package func raise() { gate.raise() }
 
-    /// The policy heads that this sidecar states, and that a peer must state: one, or two policies of one epoch.
+    /// The policy heads (versions) that this sidecar reports, one of which a peer must match. There is more than one if several
+    /// policies of the same epoch are in force.
     package var heads: [PolicyHead] {
         if let policy { return policy.policies.map(\.head) }
         return standing.map { [.initial(of: $0.domain)] } ?? []
     }
 
-    /// Whether our certificate names a policy that hasn't arrived.
+    /// Whether our certificate requires a policy that hasn't arrived yet.
     package var isBehind: Bool {
         guard let standing else { return false }
         guard policy != nil else { return standing.head.epoch > 0 }
@@ -140,7 +144,7 @@ package struct Authorizer {
 private struct ConfiguredRules {
     let calls: [(WorkloadConfiguration.Call, name: String)]
     let accepts: [(WorkloadConfiguration.Accept, name: String)]
-    /// Nil where the program's listeners decide.
+    /// The configured served ports, or nil if they are discovered from the program's listening sockets.
     let serves: [ServicePort]?
 
     init(_ configuration: WorkloadConfiguration) {
@@ -153,7 +157,7 @@ private struct ConfiguredRules {
 // MARK: - Decisions
 
 extension Authorizer {
-    /// The caller's decision: may the own workload open a flow to `port` of `peer`?
+    /// Decides, at the caller, whether this workload may open a flow to `port` of `peer`.
     package func mayCall(_ peer: Peer, port: ServicePort, isInspected: Bool? = nil, at now: Now) -> Decision {
         let named = mayName(peer.workload, port: port.port)
         guard named.isAllowed, let standing else { return named.isAllowed ? .withoutCertificate : named }
@@ -163,14 +167,15 @@ extension Authorizer {
             at: now)
     }
 
-    /// The callee's decision: may `peer` open a flow to `port` of the own workload?
+    /// Decides, at the callee, whether `peer` may open a flow to `port` of this workload.
     package func mayAccept(_ peer: Peer, port: ServicePort, at now: Now) -> Decision {
         let served = mayServe(peer, port: port, at: now)
         guard served.isAllowed else { return served }
         return refusal(of: peer, at: now) ?? served
     }
 
-    /// Decides by configuration and policy, for the verdicts; their reader keeps its own leases.
+    /// Decides whether to serve `port` to `peer` from the configuration and policy alone, for the verdicts sent to callers.
+    /// Leases aren't checked, because each caller tracks its own.
     package func mayServe(_ peer: Peer, port: ServicePort, at now: Now) -> Decision {
         let named = mayServe(peer.workload, port: port)
         guard named.isAllowed, let standing else { return named.isAllowed ? .withoutCertificate : named }
@@ -179,7 +184,7 @@ extension Authorizer {
             onTopOf: named, at: now)
     }
 
-    /// Decides by `calls` alone, which name a workload and perhaps a port.
+    /// Decides whether `calls` lists the target workload and port, without considering the policy.
     package func mayName(_ target: WorkloadName, port: UInt16) -> Decision {
         for (call, name) in rules.calls
         where call.target == target && (call.port == nil || call.port == port) {
@@ -188,7 +193,7 @@ extension Authorizer {
         return .deny("no rule in calls")
     }
 
-    /// Decides by `serves` and `accepts` alone. A workload without a name of its own serves nobody.
+    /// Decides from `serves` and `accepts` alone whether `caller` may use `port`. An unnamed workload serves no callers.
     package func mayServe(_ caller: WorkloadName, port: ServicePort) -> Decision {
         guard configuration.isNamed else { return .deny("workload has no name") }
         guard serves.contains(port) || caller == .gateway && configuration.gatewayPorts.contains(port) else {
@@ -217,8 +222,8 @@ extension Authorizer {
         return decision
     }
 
-    /// The policy's refusal, if any, of replication between the instances of one workload: rules are about flows, but
-    /// revocations, locks and missing beacons stop it.
+    /// Returns the policy's denial of state replication with `peer`, or nil if it is allowed. Policy rules apply only to flows,
+    /// but revocations, locks and missing beacons also stop replication.
     package func refusalOfState(from peer: Peer, at now: Now) -> Decision? {
         guard let standing else { return .withoutCertificate }
         if isBehind { return .deny("policy \(standing.head.epoch) hasn't come yet") }
@@ -226,7 +231,8 @@ extension Authorizer {
         return .deny(verdict.rule ?? "policy", verdict.reason)
     }
 
-    /// Nil where identity, policy head and lease of both ends stand.
+    /// Returns a denial if either certificate has expired, the policy heads haven't matched, or the lease has expired. Otherwise
+    /// returns nil.
     package func refusal(of peer: Peer, at now: Now) -> Decision? {
         guard let standing else { return .withoutCertificate }
         guard now.wall < standing.notAfter else { return .deny("own certificate has ended", .expiry) }

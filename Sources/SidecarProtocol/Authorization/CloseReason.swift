@@ -1,14 +1,14 @@
-/// Why a flow was refused, cut or ended, or a session closed. The raw value is the wire's; the name is
-/// what records, metrics and `mesh flows` print.
+/// The reason why a flow was refused or closed, or a session was closed. The raw value is sent on the wire, and `name` appears in
+/// records, metrics and `mesh flows`.
 package enum CloseReason: UInt8, Hashable, Sendable, CaseIterable {
-    /// Both directions ended in order.
+    /// Both directions closed normally.
     case finished = 0
-    /// A configuration or policy doesn't allow it, or no longer does.
+    /// A configuration or policy doesn't allow the flow, or no longer does.
     case policy = 1
-    /// A certificate has ended.
+    /// A certificate has expired.
     case expiry = 2
     case revocation = 3
-    /// The peer hasn't stated its policy head within the lease.
+    /// The lease expired before the peer reported a matching policy version.
     case lease = 4
     /// The workload that serves the port refused the connection.
     case workloadRefused = 5
@@ -16,25 +16,25 @@ package enum CloseReason: UInt8, Hashable, Sendable, CaseIterable {
     case workloadReset = 6
     /// The session between the sidecars was lost.
     case sessionLost = 7
-    /// No callee could be reached within the time that a waiting connection has.
+    /// No instance of the callee could be reached before the connection timed out.
     case unreachable = 8
-    /// A limit of one of the sidecars is reached.
+    /// A resource limit in one of the sidecars was reached.
     case limit = 9
     /// The peer broke the protocol.
     case protocolError = 10
-    /// A sidecar ends, with its workload.
+    /// A sidecar is shutting down together with its workload.
     case shutdown = 11
-    /// A UDP association saw no datagram for its idle time.
+    /// A UDP association reached its idle timeout.
     case idle = 12
-    /// Two sessions were dialled at once; this one gives way.
+    /// The session was closed in favor of another one with the same peer, such as after simultaneous dials.
     case duplicate = 13
     /// The session's keys or certificates can't be verified.
     case untrusted = 14
-    /// A lock of the policy stops one of the two for a time.
+    /// A lock in the policy temporarily blocks one of the two workloads.
     case lock = 15
-    /// The policy requires beacons, and none is fresh.
+    /// The policy requires recent freshness beacons, and none is recent enough.
     case freshness = 16
-    /// Records can't be kept, and the config says that they must be.
+    /// Flow records can't be written, and the config requires them.
     case unrecorded = 20
 
     package var name: String {

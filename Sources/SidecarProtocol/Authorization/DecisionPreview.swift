@@ -1,21 +1,22 @@
-// A dry run of both sidecars' decisions on a flow. `mesh explain` gets their inputs from them, and runs the same code.
+// A dry run of both sidecars' authorization of a flow. `mesh explain` fetches the inputs from the sidecars, and runs the same
+// code as they do.
 
 import Identity
 import Primitives
 import Workloads
 
 package enum DecisionPreview {
-    /// A placeholder id: where no policy is at hand, its head is only compared with itself.
+    /// A placeholder trust domain ID for previews without a policy, in which the resulting policy head is only compared with itself.
     private static let nowhere = TrustDomainID([UInt8](repeating: 0, count: 32))!
 
     /// The inputs of a sidecar's decisions, as it reports them.
     package struct End {
         @Boxed package var configuration: WorkloadConfiguration
-        /// The end of its certificate, and its policy head; nil before it has one.
+        /// The sidecar's certificate expiry and policy head, or nil if it has no certificate yet.
         package var standing: (notAfter: WallTime, head: PolicyHead)?
         /// The workload as its certificate describes it; nil if only its name is known.
         package var subject: PolicySubject?
-        /// The signed policy of `standing.head`, where there is one.
+        /// The compiled policy that `standing.head` identifies, if there is one.
         @Boxed package var policy: CompiledPolicy?
 
         package init(
@@ -33,7 +34,7 @@ package enum DecisionPreview {
         fileprivate func authorizer(at now: Now) -> Authorizer {
             var authorizer = Authorizer(configuration: configuration, gate: DecisionGate())
             if let standing {
-                // Without the policy itself the configurations decide, as the heads alone say nothing.
+                // Without the policy itself, only the configurations are evaluated, because a policy head contains no rules.
                 let head = policy?.head ?? .initial(of: DecisionPreview.nowhere)
                 authorizer.adopt(
                     Authorizer.Standing(
@@ -42,14 +43,14 @@ package enum DecisionPreview {
             }
             if let policy {
                 var inForce = PolicyInForce(policy, at: now)
-                // Whether beacons come is asked of the sidecars, not of the rules.
+                // Assume that the policy is fresh. The arrival of beacons is checked at the running sidecars, not in this preview.
                 inForce.freshUntil = now.monotonic + .seconds(1)
                 authorizer.adopt(inForce)
             }
             return authorizer
         }
 
-        /// This end as the other sees it, with a statement of its policy head that has just come.
+        /// Returns this end as the peer of `other`, as if it had just reported its policy head.
         fileprivate func peer(of other: End, at now: Now) -> Authorizer.Peer {
             Authorizer.Peer(
                 subject: party,
@@ -59,7 +60,7 @@ package enum DecisionPreview {
         }
     }
 
-    /// The caller's decision; by its `calls` alone where nothing is known of the callee.
+    /// Returns the decision of the caller's sidecar. If the callee is unknown, only the caller's `calls` is checked.
     package static func caller(
         _ own: End, calls target: WorkloadName, knownAs callee: End?, port: ServicePort, at now: Now
     ) -> Decision {
@@ -69,7 +70,7 @@ package enum DecisionPreview {
         )
     }
 
-    /// The callee's decision; by its `serves` and `accepts` alone where nothing is known of the caller.
+    /// Returns the decision of the callee's sidecar. If the caller is unknown, only the callee's `serves` and `accepts` are checked.
     package static func callee(
         _ own: End, isCalledBy source: WorkloadName, knownAs caller: End?, port: ServicePort, at now: Now
     ) -> Decision {
@@ -86,12 +87,12 @@ package enum DecisionPreview {
         own.authorizer(at: now).grant(for: caller, isMarkedOutside: isMarkedOutside, port: port, at: now)
     }
 
-    /// Whether clients from outside may come in by a line of `publish`.
+    /// Decides whether outside clients may connect through the `publish` entry at `index`.
     package static func entry(_ own: End, by index: Int, at now: Now) -> Decision {
         own.authorizer(at: now).mayEnter(own.configuration.publish[index], index, at: now)
     }
 
-    /// An end's decision on a channel; by its `publishes` or `subscribes` alone where nothing is known of the other.
+    /// Returns one end's decision on a pub/sub channel. If the other end is unknown, only `publishes` or `subscribes` is checked.
     package static func channel(
         _ name: String, _ own: End, isPublisher: Bool, with other: WorkloadName, knownAs end: End?,
         at now: Now
@@ -105,9 +106,9 @@ package enum DecisionPreview {
             : authorizer.mayHear(channel, from: peer, at: now)
     }
 
-    /// Whether a workload may leave the mesh for a host, a name or an address.
+    /// Decides whether a workload may connect to `host`, a name or an address outside the mesh.
     ///
-    /// - Parameter scope: where its host finds the address.
+    /// - Parameter scope: the address's scope relative to the workload's host.
     package static func egress(
         _ configuration: WorkloadConfiguration, host: String, port: UInt16, at scope: AddressScope
     ) -> Decision {

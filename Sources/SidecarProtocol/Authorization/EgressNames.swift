@@ -1,19 +1,17 @@
-// The external names that the workload has asked for, and the queries that wait for their addresses.
+// The external names that the workload has looked up, and the DNS queries that wait for their addresses.
 //
-// A program may ask for a name once, when it starts, and connect to that address for as long as it runs.
-// So a name that was asked for is looked up again and again, and its addresses stay allowed while they are
-// in the answer, and for some time after.
+// A program may resolve a name once at startup and use that address for as long as it runs. Each such name is therefore resolved
+// again periodically, and its addresses stay allowed while they are in the answer, and for some time afterwards.
 
 import Identity
 import Primitives
 
 /// The answer of the host's resolver for a name.
 package enum NameLookup: Hashable, Sendable {
-    /// Empty if the name exists but has no address.
-    /// `aliases` are the targets of the name's chain of CNAME records, in order.
+    /// The name's addresses, which are empty if the name exists but has none. `aliases` are the targets of its CNAME chain, in order.
     case addresses([IPAddress], aliases: [String] = [])
     case noSuchName
-    /// No answer, or one that says nothing of the name: it may be had later.
+    /// The resolver didn't respond or returned an inconclusive error. A later lookup may succeed.
     case failure
 
     /// The chain of CNAME records that leads from `host` to its canonical name, without `host`.
@@ -24,14 +22,14 @@ package enum NameLookup: Hashable, Sendable {
             (name.hasSuffix(".") ? String(name.dropLast()) : name).lowercased()
         }
         let chain: [String] = names.map(plain)
-        // A name that the search list has completed isn't in the chain.
+        // If `host` isn't in the chain, the search list has expanded it, so return the whole chain.
         guard let index = chain.lastIndex(of: plain(host)) else { return chain }
         return Array(chain[(index + 1)...])
     }
 }
 
 package struct EgressNames: Sendable {
-    /// A question of the workload's resolver.
+    /// A pending DNS query from the workload's resolver.
     package struct Question: Hashable, Sendable {
         package var query: QueryID
         package var wantsV6: Bool
@@ -55,23 +53,23 @@ package struct EgressNames: Sendable {
 
     package init() {}
 
-    /// Every name that was asked for.
+    /// All names that the workload has looked up, sorted.
     package var hosts: [String] { names.keys.sorted() }
 
-    /// Returns whether a look-up must begin; else one is under way.
+    /// Queues a query for `host`. Returns true if the caller must start a lookup, or false if one is already in progress.
     package mutating func ask(_ host: String, _ question: Question) -> Bool {
         names[host, default: Name()].waiting.append(question)
         return begin(host)
     }
 
-    /// The same without a question.
+    /// Marks `host` as being looked up. Returns true if the caller must start the lookup, or false if one is already in progress.
     package mutating func begin(_ host: String) -> Bool {
         defer { names[host, default: Name()].isBeingLookedUp = true }
         return names[host]?.isBeingLookedUp != true
     }
 
-    /// A look-up has ended. Returns the waiting queries, and the name's addresses: where the resolver failed, those of
-    /// its last answer.
+    /// Records the result of a lookup, and returns the waiting queries and the name's addresses. If the resolver failed, the
+    /// addresses are those of its last answer.
     package mutating func ended(_ host: String, _ result: NameLookup) -> (
         waiting: [Question], addresses: [IPAddress]
     ) {
@@ -88,7 +86,7 @@ package struct EgressNames: Sendable {
         return (waiting, name.addresses)
     }
 
-    /// Returns those of `addresses` that weren't refused last time.
+    /// Stores the addresses that are refused for `host`, and returns those that weren't refused after the previous lookup.
     package mutating func refused(_ host: String, _ addresses: [IPAddress]) -> [IPAddress] {
         let before = names[host]?.refused ?? []
         names[host]?.refused = addresses
@@ -96,16 +94,16 @@ package struct EgressNames: Sendable {
     }
 
     package mutating func forget(_ host: String) {
-        // Pending questions are answered when the look-up ends.
+        // Keep the entry during a lookup, because its pending queries are answered when the lookup finishes.
         if names[host]?.isBeingLookedUp == false { names[host] = nil }
     }
 }
 
 extension Limits {
-    /// How often a name outside that was asked for is looked up again, and how soon after a failure.
+    /// The interval at which an external name is resolved again, and the retry delay after a failed lookup.
     package static let egressLookupInterval = MonotonicTime.Duration.seconds(60)
     package static let egressLookupRetry = MonotonicTime.Duration.seconds(10)
-    /// How long an address stays allowed after it was last in its name's answer: answers that change at
-    /// each question leave out most addresses of a large service.
+    /// How long an address stays allowed after it last appeared in its name's DNS answer. Large services rotate their answers, so
+    /// each one omits most of their addresses.
     package static let egressAddressKept = MonotonicTime.Duration.seconds(3_600)
 }

@@ -5,14 +5,14 @@ import Primitives
 import Workloads
 
 extension EgressPolicy {
-    /// The answer to a query for a name's IPv4 addresses.
+    /// Returns the answer to a query for a name's IPv4 addresses.
     ///
-    /// Many programs try only one address, so closed addresses are omitted if another address is open. If all are closed, the program
-    /// gets them as the host does, because they may be data: a block list answers with 127.0.0.2.
+    /// Many programs try only one address, so blocked addresses are omitted if any address is allowed. If all are blocked, the
+    /// program gets the host's answer, because the addresses may be data: a DNS blocklist answers with 127.0.0.2.
     ///
     /// - Parameters:
-    ///   - addresses: the host's answer, without addresses of the mesh.
-    ///   - reachable: those of `addresses` that `egress` allows.
+    ///   - addresses: the host's answer, without mesh addresses.
+    ///   - reachable: the subset of `addresses` that `egress` allows.
     package func answer(for host: String, addresses: [IPAddress], reachable: [IPAddress], aliases: [String])
         -> NameAnswer
     {
@@ -24,14 +24,16 @@ extension EgressPolicy {
         return showsAliases ? .aliased(aliases, shown) : .addresses(shown)
     }
 
-    /// Programs look a canonical name up again, so that name has to resolve, and must not mean a workload.
+    /// Returns whether a CNAME target may appear in the answer. Programs look the canonical name up again, so it must be
+    /// resolvable and must not refer to a workload.
     private func mayShow(alias: String) -> Bool {
         mayResolve(alias) && NetworkLiteral.isHostName(alias) && alias.contains(".")
             && !alias.hasSuffix(".mesh")
     }
 
-    /// Whether the host's search list applies to a name. The workload's resolver has the same list, and a second search would
-    /// answer for a name that doesn't exist. Listed and short names need it, since their full forms may not be allowed or asked for.
+    /// Returns whether the host's DNS search list is applied to a name. Normally it isn't, because the workload's resolver has
+    /// the same list, and a second search could resolve a name that doesn't exist. Listed and single-label names need it, because
+    /// their expanded forms may not be allowed or queried.
     package func usesSearchList(for host: String) -> Bool { isListed(host) || !host.contains(".") }
 
     /// The scopes in which an outside address may be looked up in reverse; empty if there is none.
@@ -39,7 +41,8 @@ extension EgressPolicy {
     /// The query reaches a name server that the address's owner chooses, so it needs the same permission as a flow to the address.
     package func reverseScopes(of address: IPAddress, at now: MonotonicTime) -> Set<AddressScope> {
         let all: Set<AddressScope> = [.host, .link, .elsewhere]
-        // `public` already sends every name to the name servers, and `lan` opens the private networks to the workload.
+        // Allow the reverse lookup in all scopes, because `public` already lets every name reach the DNS servers, and `lan`
+        // already allows private networks.
         if isPublic, !address.pointsInward || grants.keys.contains(where: { $0.addresses == .lan }) {
             return all
         }

@@ -1,9 +1,9 @@
-// The allowed destinations outside the mesh: the addresses that our own resolver returned for the names that `egress`
-// lists, and addresses and networks that it lists literally. Nothing else.
+// The allowed destinations outside the mesh: only the addresses that our own resolver returned for the names in `egress`, and the
+// addresses and networks that it lists literally.
 //
-// A name's owner chooses its addresses, so answers that point inward (this host, its links, private ranges) allow
-// nothing: whoever controls `updates.example` must not reach 127.0.0.1 or 10.0.0.1 through it. Such an address must be
-// listed literally.
+// A name's owner chooses its addresses, so internal addresses in an answer (this host, its links, private ranges) allow nothing.
+// Otherwise whoever controls `updates.example` could reach 127.0.0.1 or 10.0.0.1 through it. Such an address must be listed
+// literally.
 
 import Identity
 import Primitives
@@ -12,21 +12,21 @@ import Workloads
 package struct EgressPolicy: Sendable {
     typealias Line = WorkloadConfiguration.Egress
 
-    /// A permission to open flows until its time; a flow once open may live on.
+    /// A permission to open new flows until it expires. Flows that are already open may continue afterwards.
     package struct Grant: Hashable, Sendable {
-        /// The line of `egress` by which it holds.
+        /// The `egress` entry that this permission comes from.
         var line: Line
-        /// Nil: as long as the configuration says so.
+        /// The expiry time, or nil if the permission lasts as long as the configuration contains the entry.
         package var until: MonotonicTime?
     }
 
-    /// The ports of names and single addresses.
+    /// The allowed port ranges of each listed name or single address.
     private var ports: [String: [ClosedRange<UInt16>]] = [:]
     private var lines: Set<Line> = []
     package private(set) var grants: [EgressRange: Grant] = [:]
-    /// Flows that are open, by where they lead; they may outlive their grants.
+    /// The number of open flows per destination. Flows may outlive their permissions.
     private var flows: [Endpoint: Int] = [:]
-    /// Whether `public` is among the lines: then every name outside may be asked for.
+    /// Whether `egress` contains `public`, in which case every external name may be resolved.
     package let isPublic: Bool
 
     package init(_ configuration: WorkloadConfiguration) {
@@ -46,22 +46,22 @@ package struct EgressPolicy: Sendable {
 
     package func isListed(_ host: String) -> Bool { ports[host] != nil }
 
-    /// Whether the addresses of a name may be asked for.
+    /// Returns whether the workload may look up the addresses of `host`.
     package func mayResolve(_ host: String) -> Bool { isPublic || isListed(host) }
 
-    /// The names that are listed; an address has none.
+    /// The host names listed in `egress`, excluding literal addresses.
     package var names: [String] { ports.keys.filter { !NetworkLiteral.isAddress($0) }.sorted() }
 
     package func ports(of host: String) -> [ClosedRange<UInt16>] { ports[host] ?? [] }
 
-    /// Whether the records of a name (SRV, MX, TXT, …) may be asked for: it is listed, or belongs to a listed
-    /// one as `_mongodb._tcp.example.com` belongs to `example.com`, and the other way round.
+    /// Returns whether a name's other records (SRV, MX, TXT, …) may be queried. The name must be resolvable, or match a listed
+    /// name apart from service labels, as `_mongodb._tcp.example.com` and `example.com` match each other.
     package func hasRecords(_ name: String) -> Bool {
         let owner = EgressPolicy.owner(of: name)
         return mayResolve(name) || ports.keys.contains { EgressPolicy.owner(of: $0) == owner }
     }
 
-    /// Without the labels in front that begin with an underscore (RFC 8552), which name a service.
+    /// Returns the name without its leading underscore labels (RFC 8552), which identify a service.
     private static func owner(of name: String) -> Substring {
         var rest = name[...]
         while rest.utf8.first == UInt8(ascii: "_"), let dot = rest.firstIndex(of: ".") {
@@ -70,9 +70,9 @@ package struct EgressPolicy: Sendable {
         return rest
     }
 
-    /// The line that lets flows to a host out, a name or an address.
+    /// Returns the `egress` entry that allows flows to `host`, which is a name or an address, or nil if there is none.
     ///
-    /// - Parameter scope: where the host of the workload finds it, if it is an address.
+    /// - Parameter scope: the scope of `host` relative to the workload's machine, if it is an address.
     func line(allowing host: String, port: UInt16, at scope: AddressScope) -> Line? {
         if let ports = ports[host]?.first(where: { $0.contains(port) }) { return Line(.host(host), ports) }
         guard let address = IPAddress(parsing: host) else {
@@ -81,8 +81,8 @@ package struct EgressPolicy: Sendable {
         return grant(for: Endpoint(address, port), at: scope)?.line
     }
 
-    /// Takes a resolver's answer over; returns the addresses that may be reached, and what is allowed
-    /// by them. Those of a name that isn't listed are open by `public`, or by a line of their own.
+    /// Applies a resolver's answer, and returns the reachable addresses and the ranges that were granted for them. An unlisted
+    /// name adds no grants; its addresses are allowed by `public` or by their own entries.
     package mutating func resolved(
         _ host: String, _ addresses: [IPAddress], until: MonotonicTime
     ) -> (addresses: [IPAddress], grants: [EgressRange]) {
@@ -100,7 +100,8 @@ package struct EgressPolicy: Sendable {
         return (Array(usable), given)
     }
 
-    /// Whether `address` is outside, or allowed by a line of its own, or a network's, on one of the name's ports.
+    /// Returns whether `host` may resolve to `address`. An internal address must be allowed literally, by its own entry or a
+    /// network's, on one of the name's ports.
     package func mayLead(_ host: String, to address: IPAddress) -> Bool {
         guard mayResolve(host) else { return false }
         guard address.pointsInward else { return true }
@@ -111,7 +112,7 @@ package struct EgressPolicy: Sendable {
         }
     }
 
-    /// Where there are too many, the one that ends first gives way. False where none ends.
+    /// Evicts the grant that expires first if the table is full. Returns false if it is full and no grant has an expiry.
     private mutating func makeRoom() -> Bool {
         guard grants.count >= Limits.egressGrantsMaximum else { return true }
         let ending = grants.compactMap { range, grant in grant.until.map { (range, $0) } }
@@ -125,7 +126,7 @@ package struct EgressPolicy: Sendable {
         grant(for: endpoint).map { "egress \($0.line.spelling)" }
     }
 
-    /// The most specific grant for `endpoint`: its own before a network's.
+    /// Returns the most specific grant for `endpoint`, preferring a single address to a network.
     func grant(for endpoint: Endpoint, at scope: AddressScope = .link) -> Grant? {
         if let grant = grants[EgressRange(endpoint)] { return grant }
         let found = grants.filter { $0.key.contains(endpoint, at: scope) }
@@ -140,7 +141,8 @@ package struct EgressPolicy: Sendable {
     }
 
     package mutating func flowOpened(to endpoint: Endpoint) {
-        // Flows beyond the stack's limit are left over from a crashed stack, which never reported their ends.
+        // Stop tracking at the stack's flow limit. More entries can only be left over from a crashed stack, which never reported
+        // their closing.
         guard flows[endpoint] != nil || flows.count < Limits.stackFlowsMaximum else { return }
         flows[endpoint, default: 0] += 1
     }
@@ -154,7 +156,7 @@ package struct EgressPolicy: Sendable {
         grants = grants.filter { $0.value.until.map { now < $0 } ?? true }
     }
 
-    /// Keeps the grants that are still listed, for a configuration that replaces `self`'s.
+    /// Takes over the open flows of the previous configuration's policy, and those of its grants whose `egress` entries still exist.
     package mutating func inherit(from predecessor: EgressPolicy) {
         flows = predecessor.flows
         for (range, grant) in predecessor.grants where lines.contains(grant.line) && grants[range] == nil {
@@ -164,8 +166,8 @@ package struct EgressPolicy: Sendable {
 }
 
 extension IPAddress {
-    /// Loopback, unspecified, link-local, private, shared, multicast, benchmark (the mesh's own) and
-    /// reserved ranges: a name's answer never allows them.
+    /// Whether the address is internal: in a loopback, unspecified, link-local, private, shared, multicast, benchmark (used by
+    /// the mesh) or reserved range. A DNS answer alone never allows such an address.
     package var pointsInward: Bool {
         guard let number = v4 else { return pointsInwardV6 }
         let ranges: [(UInt32, UInt32)] = [
@@ -184,7 +186,7 @@ extension IPAddress {
 }
 
 extension Limits {
-    /// Addresses of one answer that are passed on.
+    /// The maximum number of addresses from one DNS answer that are passed to the workload.
     package static let egressAddressesMaximum = 16
     package static let egressGrantsMaximum = 1_024
 }

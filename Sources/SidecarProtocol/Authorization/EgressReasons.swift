@@ -1,11 +1,12 @@
-// Explains why a name's address is closed, and why a flow was refused.
+// Explains why a name's address is blocked, and why an egress flow was refused.
 
 import Identity
 import Primitives
 import Workloads
 
 extension EgressPolicy {
-    /// Advice for a name that this host resolves to inward addresses. Empty if the configuration lists the address, too.
+    /// Returns configuration advice for each internal address that `host` resolves to, unless the configuration also lists that
+    /// address.
     package static func inwardLines(
         _ configuration: WorkloadConfiguration, host: String, leadsTo addresses: [IPAddress]
     ) -> [ConfigurationError] {
@@ -15,7 +16,7 @@ extension EgressPolicy {
         }
     }
 
-    /// Advice for a name that resolves to an inward address.
+    /// Returns configuration advice for a name that resolves to an internal address.
     package static func advice(
         _ host: String, leadsTo address: IPAddress, _ ports: ClosedRange<UInt16>
     ) -> ConfigurationError {

@@ -1,21 +1,19 @@
-// The permit: the only thing that lets a flow's bytes move.
+// A flow's permit: the authorization that every transfer of its bytes requires.
 //
 // Theory of operation
 //
-//   A permit is made by `Authorizer.permit` alone (its initialiser is private to this file, which has
-//   the only factory). Every path by which a flow's bytes can go asks the flow's permit first, through
-//   `admitSent` or `admitReceived`, which compare two integers: the decision epoch under which the
-//   permit was last decided, and the epoch that is in force. Whatever could change a verdict raises the
-//   epoch; the sidecar then decides all live permits again, before it reads another byte: a flow that is
-//   still allowed has its permit confirmed under the new epoch, and any other is revoked. A permit that
-//   was missed would fail closed, since its epoch is old.
+//   Only `Authorizer.permit` creates permits, because the initializer is private to this file. Every data path first
+//   calls the permit's `admitSent` or `admitReceived`, which compare two integers: the decision epoch in which the
+//   permit was last confirmed, and the current epoch. Any change that could affect a decision increments the epoch.
+//   The sidecar then reauthorizes all live permits before it reads another byte: it confirms those of flows that
+//   are still allowed, and revokes the others. A permit that is overlooked fails closed, because its epoch is old.
 //
-//   One event loop owns a gate and its permits. They are classes because the data path, the flow table
-//   and the records share each one.
+//   A gate and its permits belong to one event loop. They are classes because the data path, the flow table and the
+//   records share them.
 
 import Primitives
 
-/// Counts the decisions of one sidecar. 0 is never in force.
+/// The version of a sidecar's authorization inputs, incremented on each change. Epoch 0 is never current, and marks a revoked permit.
 package struct DecisionEpoch: Hashable, Comparable, Sendable {
     package let number: UInt64
 
@@ -26,15 +24,15 @@ package struct DecisionEpoch: Hashable, Comparable, Sendable {
     }
 }
 
-/// The epoch in force in one sidecar.
+/// Holds a sidecar's current decision epoch, against which all of its flow permits are checked.
 package final class DecisionGate {
     package private(set) var epoch = DecisionEpoch(number: 1)
-    /// The time, as the shell tells it, at a flow's first bytes.
+    /// The clock, supplied by the I/O layer, that timestamps a flow's first bytes.
     fileprivate let clock: (() -> MonotonicTime)?
 
     package init(clock: (() -> MonotonicTime)? = nil) { self.clock = clock }
 
-    /// Every permit that isn't decided again stops admitting bytes.
+    /// Increments the epoch, so that every permit stops admitting bytes until it is confirmed again.
     func raise() { epoch = DecisionEpoch(number: epoch.number + 1) }
 }
 
@@ -46,7 +44,7 @@ package enum FlowDirection: String, Hashable, Sendable {
     case inbound
 }
 
-/// Names a flow at both of its ends: 16 bytes from the session's first handshake and the stream.
+/// Identifies a flow identically at both ends. The 16 bytes are derived from the session's first handshake and the stream ID.
 package struct FlowID: Hashable, Sendable, CustomStringConvertible {
     package let bytes: [UInt8]
 
@@ -58,7 +56,7 @@ package struct FlowID: Hashable, Sendable, CustomStringConvertible {
     package var description: String { bytes.hex }
 }
 
-/// Knows what has moved on a flow whose bytes another process passes on.
+/// Provides the byte counts of a flow whose data another process forwards.
 package protocol FlowMeter: AnyObject {
     var bytesSent: UInt64 { get }
     var bytesReceived: UInt64 { get }
@@ -71,12 +69,12 @@ package final class FlowPermit {
     private var epoch: DecisionEpoch
     private var sentHere: UInt64 = 0
     private var receivedHere: UInt64 = 0
-    /// Counts the bytes that bypass this permit.
+    /// The source of byte counts for data that another process forwards without calling this permit.
     package var meter: (any FlowMeter)?
-    /// Payload bytes that went to the peer, and that came from it.
+    /// The number of payload bytes sent to the peer, and received from it.
     package var bytesSent: UInt64 { sentHere &+ (meter?.bytesSent ?? 0) }
     package var bytesReceived: UInt64 { receivedHere &+ (meter?.bytesReceived ?? 0) }
-    /// When the first of them went each way.
+    /// The times at which the first payload byte was sent and received.
     package private(set) var firstSent: MonotonicTime?
     package private(set) var firstReceived: MonotonicTime?
 
@@ -87,7 +85,8 @@ package final class FlowPermit {
 
     package var isValid: Bool { epoch == gate.epoch }
 
-    /// Asks for `count` bytes to go to the peer. False: nothing may move, close the flow.
+    /// Authorizes and counts `count` bytes to be sent to the peer. If the result is false, nothing may be sent and the flow must
+    /// be closed.
     package func admitSent(_ count: Int) -> Bool {
         guard epoch == gate.epoch else { return false }
         if sentHere == 0 { firstSent = gate.clock?() }
@@ -95,7 +94,7 @@ package final class FlowPermit {
         return true
     }
 
-    /// Asks for `count` bytes from the peer to reach the workload. False: close the flow.
+    /// Authorizes and counts `count` bytes from the peer for delivery to the workload. If the result is false, the flow must be closed.
     package func admitReceived(_ count: Int) -> Bool {
         guard epoch == gate.epoch else { return false }
         if receivedHere == 0 { firstReceived = gate.clock?() }
@@ -103,15 +102,15 @@ package final class FlowPermit {
         return true
     }
 
-    /// The flow was decided again under the epoch in force, and is allowed.
+    /// Revalidates the permit for the current epoch, after the flow has been reauthorized.
     package func confirm() { epoch = gate.epoch }
 
-    /// No byte moves on this flow again.
+    /// Invalidates the permit, so that it admits no more bytes.
     package func revoke() { epoch = .revoked }
 }
 
 extension Authorizer {
-    /// The one place where permits come from: nil unless the decision allows.
+    /// Returns a new flow permit, or nil if the decision is a denial. This is the only way to create a permit.
     package func permit(for decision: Decision) -> FlowPermit? {
         decision.isAllowed ? FlowPermit(gate: gate) : nil
     }

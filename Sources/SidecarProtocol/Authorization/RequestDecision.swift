@@ -6,9 +6,9 @@ import Workloads
 
 /// The requests that one caller may send to one HTTP port.
 package struct RequestGrant: Hashable, Sendable {
-    /// The caller as the program and the metrics see it.
+    /// The caller's name, as shown to the program and in metrics.
     package let caller: String
-    /// Nil for any request.
+    /// The request rules for this caller, or nil if any request is allowed.
     package let rules: [RequestRule]?
     /// The rules for `outside/clients`, if another workload forwards such a client. A request has to pass both lists.
     package let outsideRules: [RequestRule]?
@@ -77,10 +77,10 @@ package struct RequestRestriction: Hashable, Sendable {
         }
     }
 
-    /// False in audit mode.
+    /// Whether the restriction is enforced. False if the policy is in audit mode.
     package let isEnforced: Bool
     package var denied: [Rule]
-    /// Nil for any request that isn't denied.
+    /// The rule that requests must match, or nil if every request that isn't denied is allowed.
     package var allowed: Rule?
 
     package init(isEnforced: Bool, denied: [Rule] = [], allowed: Rule? = nil) {
@@ -104,17 +104,19 @@ package struct RequestRestriction: Hashable, Sendable {
 }
 
 extension Authorizer {
-    /// - Parameter isMarkedOutside: the peer has stated that the flow carries an outside client.
+    /// Returns the HTTP requests that `peer` may send to `port`, according to the configuration and the policies.
+    ///
+    /// - Parameter isMarkedOutside: whether the peer has declared that the flow carries an outside client.
     package func grant(for peer: PolicySubject, isMarkedOutside: Bool, port: ServicePort, at now: Now)
         -> RequestGrant
     {
         var restrictions: [RequestRestriction] = []
         if let policy, let standing {
             let way = WayIn(from: peer.workload, to: configuration.workload, isMarkedOutside: isMarkedOutside)
-            // The policy knows a workload's own published port by the program's port.
+            // For a workload's own published port, policy rules refer to the program's port instead of the published one.
             let named: ServicePort = way == .ownPort ? configuration.programPort(of: port) : port
             let question: PolicyQuestion = withAliases(.flow(from: peer, to: standing.subject, named))
-            // No rule about the workload in between lifts the request rules that name outside clients.
+            // Also apply the request rules for outside clients, so that a rule about the forwarding workload can't override them.
             let entered: [PolicySubject] =
                 !way.isOutside || way == .ownPort
                 ? [] : [standing.subject] + (way == .forwarder ? [peer] : [])
@@ -136,7 +138,7 @@ extension Authorizer {
             restrictions: restrictions)
     }
 
-    /// A denial must also hold on the other ports that lead to the same port of the program.
+    /// Extends the policy query to the other ports that map to the same program port, because a denial must apply to those too.
     private func withAliases(_ question: PolicyQuestion) -> PolicyQuestion {
         var result: PolicyQuestion = question
         let target: ServicePort = configuration.programPort(of: question.port)
@@ -155,7 +157,7 @@ extension Authorizer {
 }
 
 package enum RequestDecision: Hashable, Sendable {
-    /// The objection is the refusal that a policy in audit mode would cause.
+    /// The request is allowed. `objection` is the refusal that a policy in audit mode would have caused.
     case allowed(rule: String, objection: RequestRefusal? = nil)
     case refused(RequestRefusal)
 
@@ -171,12 +173,12 @@ package enum RequestRefusal: Hashable, Sendable {
     case noOutsideRule
     case ambiguousPath
     case policy(String)
-    /// mesh has answered in place of the program, for this reason, whatever the rules are.
+    /// The mesh itself answered the request with an error, for this reason, regardless of the rules.
     case failure(String)
 
     private static let failurePrefix: String = "http: "
 
-    /// The rule's name in records, which makes it part of that format.
+    /// The refusal's rule name in flow records. These strings are part of the record format.
     package var rule: String {
         switch self {
         case .noRule: "no request rule in accepts"
@@ -196,7 +198,7 @@ package enum RequestRefusal: Hashable, Sendable {
     }
 }
 
-/// The facts for the record of a refused request.
+/// The details of a refused HTTP request, for its flow record.
 package struct RefusedRequest: Hashable, Sendable {
     package let peer: WorkloadName
     package let source: Endpoint

@@ -6,7 +6,8 @@ import Primitives
 import Workloads
 
 extension Announcement {
-    /// The extension with 4 bytes for the first part of each pattern; empty if that is a wildcard, or there are too many.
+    /// The key of the extension that holds a 4-byte digest of the first part of each subscribed pattern. The extension is omitted
+    /// if a first part is a wildcard, or if there are too many.
     private static let channelsKey = "channels"
 
     package mutating func mark(subscribes rules: [ChannelRule], key: DiscoveryKey) {
@@ -16,7 +17,7 @@ extension Announcement {
             .sorted { $0.lexicographicallyPrecedes($1) }.flatMap { $0 }
     }
 
-    /// Whether a channel may be both in `rules` and among what its workload subscribes to.
+    /// Returns whether the announced workload may subscribe to a channel that matches `rules`. False positives are possible.
     package func mayHear(_ rules: [ChannelRule], key: DiscoveryKey) -> Bool {
         guard let mark = extensions[Announcement.channelsKey], !mark.isEmpty else { return true }
         let parts = Set(
@@ -32,6 +33,6 @@ extension Announcement {
 }
 
 extension Limits {
-    /// First parts of patterns in one announcement.
+    /// The maximum number of channel pattern digests in one announcement.
     package static let announcedChannelsMaximum = 8
 }

@@ -1,21 +1,21 @@
-// Authorization of channels. Both ends decide: the publisher's by `publishes`, the subscriber's by `subscribes`. For
-// the domain's policy it is a flow from the publisher to port 6379 of the subscriber, its `state.mesh`, and a rule may
-// name single channels of it: these are decided by their names, message by message.
+// Authorization of pub/sub channels. The publisher's sidecar checks `publishes`, and the subscriber's checks `subscribes`. The
+// domain's policy sees a flow from the publisher to port 6379 (`state.mesh`) of the subscriber. If a policy rule names individual
+// channels, each message is authorized by its channel name.
 
 import Identity
 import Primitives
 import Workloads
 
 extension Authorizer {
-    /// The publisher's decision.
+    /// Decides whether this workload may publish to `peer`.
     ///
-    /// - Parameter channel: nil: whether there may be any.
+    /// - Parameter channel: the channel's name, or nil to ask whether any channel is allowed.
     package func mayPublish(_ channel: [UInt8]? = nil, to peer: Peer, at now: Now) -> Decision {
         guard let standing else { return .deny("no certificate of one's own yet", .expiry) }
         return mayPass(channel, isPublisher: true, peer, from: standing.subject, to: peer.subject, at: now)
     }
 
-    /// The subscriber's decision.
+    /// Decides whether this workload may receive messages from the publisher `peer`, on `channel` or, if it is nil, on any channel.
     package func mayHear(_ channel: [UInt8]? = nil, from peer: Peer, at now: Now) -> Decision {
         guard let standing else { return .deny("no certificate of one's own yet", .expiry) }
         return mayPass(channel, isPublisher: false, peer, from: peer.subject, to: standing.subject, at: now)
@@ -33,7 +33,7 @@ extension Authorizer {
         return decide(question, onTopOf: named, at: now)
     }
 
-    /// Decides by our own configuration alone.
+    /// Decides from `publishes` or `subscribes` alone whether the channel may be shared with `workload`.
     func mayName(_ channel: [UInt8]?, isPublisher: Bool, with workload: WorkloadName) -> Decision {
         let rules = isPublisher ? configuration.publishes : configuration.subscribes
         let key = isPublisher ? "publishes" : "subscribes"
@@ -52,7 +52,9 @@ package struct ChannelVerdicts {
 
     package init() {}
 
-    /// - Parameter epoch: in which `decide` speaks; what it said in another one is forgotten.
+    /// Returns the cached verdict for `channel`, and calls `decide` if there is none.
+    ///
+    /// - Parameter epoch: the current decision epoch. Verdicts from another epoch are discarded.
     package mutating func isAllowed(
         _ channel: [UInt8], in epoch: DecisionEpoch, _ decide: () -> Bool
     ) -> Bool {
@@ -68,6 +70,6 @@ package struct ChannelVerdicts {
 }
 
 extension Limits {
-    /// Names of channels whose verdict is remembered, for each stream.
+    /// The maximum number of channel names whose verdict is cached, per stream.
     static let channelVerdictsMaximum = 1_024
 }

@@ -1,15 +1,15 @@
-// A frame between the sidecars of a publisher and a subscriber, on a stream of their own.
+// A frame on the dedicated stream between a publisher's and a subscriber's sidecars.
 //
 // Theory of operation
 //
-//   The publisher's sidecar opens the stream. Both directions carry frames: their length in 4 bytes, which counts
-//   all that follows; a kind; and a body.
+//   The publisher's sidecar opens the stream. In both directions, a frame consists of a 4-byte length of the rest,
+//   a kind byte and a body.
 //
-//       subscriber ── interest ──▶ publisher      the patterns that it wants; each one replaces the one before
-//       subscriber ◀── message ─── publisher      one that was published
-//       subscriber ◀── missed ──── publisher      how many were left out at this place
+//       subscriber ── interest ──▶ publisher      the subscribed patterns, which replace the previous ones
+//       subscriber ◀── message ─── publisher      a published message
+//       subscriber ◀── missed ──── publisher      the number of messages dropped at this point
 //
-//   A frame of another kind is passed over.
+//   Frames of unknown kinds are skipped.
 
 import Identity
 import Primitives
@@ -71,7 +71,7 @@ package struct ChannelFrameReader {
         bytes.append(contentsOf: more)
     }
 
-    /// Nil where the next frame isn't whole yet.
+    /// Returns the next frame, or nil if it hasn't been received completely.
     package mutating func next() throws(ChannelFrameError) -> ChannelFrame? {
         while waitingByteCount >= 5 {
             let length = Int(number(at: start, bytes: 4))
@@ -135,9 +135,10 @@ package enum ChannelFrameError: Error, Hashable, CustomStringConvertible {
 }
 
 extension Limits {
-    /// Limits for publishing to other workloads; longer ones stay among the workload's own replicas.
+    /// The maximum sizes of a channel name and a message that is published to other workloads. Larger ones reach only the
+    /// workload's own replicas.
     package static let channelNameBytesMaximum = 1_024
     package static let channelMessageBytesMaximum = 1 << 20
-    /// Kind, length of the name, name and message.
+    /// The maximum length of a frame: the kind byte, the 2-byte name length, the name and the message.
     package static let channelFrameBytesMaximum = 3 + channelNameBytesMaximum + channelMessageBytesMaximum
 }

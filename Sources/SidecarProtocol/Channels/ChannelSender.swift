@@ -1,14 +1,14 @@
-// The publisher's end of a stream to one subscriber's sidecar: which messages go there, and which are missed.
+// The publisher's end of a stream to one subscriber's sidecar. It decides which messages are sent and which are dropped.
 //
 // Theory of operation
 //
-//   offered ──▶ permitted? wanted? ──▶ queue ──▶ the stream, as far as its credit goes
-//                                       │ full
-//                                       ▼
-//                                    missed, counted, and told where the gap is
+//   offered ──▶ permitted? subscribed? ──▶ queue ──▶ the stream, as flow control allows
+//                                           │ full
+//                                           ▼
+//                                        dropped, counted, and reported at the gap
 //
-//   What is in the queue leaves in its order, so that a subscriber which falls behind misses the newest messages
-//   until it has caught up to half a queue. Its queue is its own: it holds up neither the publisher nor others.
+//   Queued messages are sent in order, so a subscriber that falls behind misses the newest messages until its queue
+//   is half empty. Each subscriber has its own queue, so it delays neither the publisher nor other subscribers.
 
 import Primitives
 
@@ -37,7 +37,7 @@ package struct ChannelSender {
 
     package var waitingByteCount: Int { queue.count - start }
 
-    /// A changed configuration is in force.
+    /// Replaces the permitted channel patterns after a configuration change.
     package mutating func permit(_ patterns: [String]) {
         permitted = patterns.map { GlobPattern(Array($0.utf8)) }
     }
@@ -50,7 +50,9 @@ package struct ChannelSender {
         }
     }
 
-    /// - Parameter isAllowed: what the domain's policy says of the channel.
+    /// Queues a message for the subscriber if its channel is permitted and subscribed, and the queue has room.
+    ///
+    /// - Parameter isAllowed: returns whether the domain's policy allows the channel.
     package mutating func offer(
         _ text: [UInt8], to channel: [UInt8], isAllowed: ([UInt8]) -> Bool = { _ in true }
     ) -> Outcome {
@@ -74,13 +76,13 @@ package struct ChannelSender {
         return .queued
     }
 
-    /// Messages were lost before they came here.
+    /// Counts messages that the subscriber won't receive, so that the gap is reported to it.
     package mutating func miss(_ count: UInt64) {
         missed += count
         untold += count
     }
 
-    /// The next bytes for the stream; nil where nothing waits.
+    /// Removes and returns the next bytes to write to the stream, or nil if none are queued.
     package mutating func take() -> ArraySlice<UInt8>? {
         if waitingByteCount == 0 { tellMissed() }
         guard waitingByteCount > 0 else { return nil }
@@ -97,7 +99,7 @@ package struct ChannelSender {
         return piece
     }
 
-    /// A single message always fits into an empty queue.
+    /// Returns whether a message of `count` bytes may be queued. Any single message fits into an empty queue.
     private mutating func hasRoom(for count: Int) -> Bool {
         if isCatchingUp, waitingByteCount <= Limits.channelQueueBytesMaximum / 2 { isCatchingUp = false }
         if waitingByteCount > 0, isCatchingUp || waitingByteCount + count > Limits.channelQueueBytesMaximum {
@@ -115,7 +117,7 @@ package struct ChannelSender {
     private static let pieceBytes = 64 << 10
 }
 
-/// The subscriber's end: which messages its program may hear.
+/// The subscriber's end of a channel stream, which filters the messages that its program may receive.
 package struct ChannelReceiver {
     private var patterns: [String]
     private var wanted: [GlobPattern]
@@ -131,14 +133,14 @@ package struct ChannelReceiver {
         wanted = patterns.map { GlobPattern(Array($0.utf8)) }
     }
 
-    /// The frame to send to the publisher's sidecar at first, and after each change.
+    /// The encoded frame with the subscribed patterns. It is sent to the publisher's sidecar initially and after each change.
     package var interest: [UInt8] {
         var bytes: [UInt8] = []
         ChannelFrame.interest(patterns.map { Array($0.utf8) }).append(to: &bytes)
         return bytes
     }
 
-    /// A changed configuration is in force. Returns false if the patterns are unchanged.
+    /// Replaces the subscribed patterns after a configuration change. Returns false if they are unchanged.
     package mutating func want(_ patterns: [String]) -> Bool {
         guard patterns != self.patterns else { return false }
         self.patterns = patterns
@@ -146,7 +148,7 @@ package struct ChannelReceiver {
         return true
     }
 
-    /// The messages among these bytes. One that isn't wanted or allowed (any more) isn't among them.
+    /// Parses bytes from the stream and returns the complete messages, omitting those that aren't currently subscribed or allowed.
     package mutating func receive(
         _ bytes: UnsafeRawBufferPointer, isAllowed: ([UInt8]) -> Bool = { _ in true }
     ) throws(ChannelFrameError) -> [(channel: [UInt8], text: [UInt8])] {

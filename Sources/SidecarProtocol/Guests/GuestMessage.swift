@@ -1,10 +1,10 @@
-// The nodes' messages about guests. Earlier releases skip them.
+// The messages that nodes exchange about guests (containers that joined with a guest token). Earlier releases ignore them.
 
 import Identity
 import Primitives
 
 package enum GuestMessage: Hashable, Sendable {
-    /// From a guest to its host: the filter of the topics that it listens to, and its version of mesh.
+    /// From a guest to its host: the filter of the topics that the guest subscribes to, and its mesh version.
     case listens(topics: [UInt8], version: String)
     /// From a guest to its host: a tombstone to publish if the guest disappears.
     case deposit(tombstone: [UInt8])
@@ -15,7 +15,8 @@ package enum GuestMessage: Hashable, Sendable {
     /// Between hosts: a guest has connected to the sender, or has left.
     case arrived(KnownGuest)
     case left(issuerKeyID: [UInt8])
-    /// To `mesh`: the next guests by key ID, and the hosts whose guests this node can't know. An empty page is the last.
+    /// To the `mesh` command: the next page of guests in key ID order, and the hosts whose guests this node can't list. An empty
+    /// page is the last.
     case page([KnownGuest], unlistedHosts: [String])
     /// From a guest's node to its sidecars: no host accepts the guest at the moment.
     case disconnected

@@ -9,7 +9,7 @@ import Primitives
 package struct GuestRegister: Equatable, Sendable {
     package struct Token: Hashable, Sendable {
         let proofHash: [UInt8]
-        /// The workloads that the guests may run.
+        /// The patterns of the workloads that guests with this token may run.
         package let names: [IdentityPattern]
         package let created: WallTime
         package let expires: WallTime
@@ -31,12 +31,13 @@ package struct GuestRegister: Equatable, Sendable {
         }
     }
 
-    /// The oldest first. Inactive tokens stay while there is room, so that their guests learn why they are refused.
+    /// The tokens, oldest first. Inactive tokens are retained while there is room, so that their guests can be told why they are
+    /// refused.
     package private(set) var tokens: [Token] = []
 
     package init() {}
 
-    /// Refuses patterns that match mesh's own workloads, by which a guest could take part in placement.
+    /// Throws if `names` is empty or matches mesh's own workloads, which would let a guest take part in scheduling.
     package static func validate(_ names: [IdentityPattern]) throws(JoinRefusal) {
         guard !names.isEmpty else { throw .noGuestNames }
         for pattern in names
@@ -65,7 +66,7 @@ package struct GuestRegister: Equatable, Sendable {
         for index in tokens.indices where isCancelled(tokens[index].id) { tokens[index].isCancelled = true }
     }
 
-    /// The token that a joining guest has proved to know; nil if it isn't a guest token of this manager.
+    /// Returns the guest token that `proof` belongs to, or nil if it isn't one of this manager's guest tokens.
     package func token(proving proof: [UInt8]) -> Token? {
         let hash: [UInt8] = SHA256.hash(proof)
         return tokens.first { $0.proofHash == hash }
@@ -73,7 +74,7 @@ package struct GuestRegister: Equatable, Sendable {
 }
 
 extension GuestRegister.Token {
-    /// The issuer certificate for a guest, to be signed by a root.
+    /// Returns the contents of a guest's issuer certificate, to be signed by a root. Throws if the token is cancelled or expired.
     package func admit(
         _ request: TrustRequest, to domain: String, for life: MonotonicTime.Duration = Limits.guestLifetime,
         serial: UInt64, at now: WallTime
@@ -90,7 +91,8 @@ extension GuestRegister.Token {
         return contents
     }
 
-    /// Containers often share a hostname, so the name gets a suffix from the guest's key. A renewal keeps the name.
+    /// Returns the guest's name: its hostname with a suffix derived from its key, because containers often share a hostname. A
+    /// renewal keeps the name.
     private static func name(for request: TrustRequest) -> String {
         let suffix: String = "-" + request.issuerKey.keyID.prefix(4).hex
         return request.host.hasSuffix(suffix)
@@ -125,7 +127,7 @@ extension GuestRegister {
         tokens = try file.array(0, atMost: Limits.guestTokensMaximum).map(Token.init)
     }
 
-    /// The node's file of the tokens' secrets: `[1, [secret…]]`.
+    /// Encodes the node's file of guest token secrets: `[1, [secret…]]`.
     package static func encoded(secrets: [InvitationSecret]) -> [UInt8] {
         CBOR.array([.unsigned(1), .byteStrings(secrets.map(\.bytes))]).encoded()
     }
@@ -140,7 +142,7 @@ extension GuestRegister {
 }
 
 extension Limits {
-    /// The guest tokens of one manager.
+    /// The maximum number of guest tokens per manager.
     package static let guestTokensMaximum: Int = 256
     package static let guestRegisterBytes: Int = 8 << 20
     package static let guestTokenLife: MonotonicTime.Duration = .seconds(365 * 86_400)

@@ -1,4 +1,5 @@
-// The two messages of a guest's join session with any host. The session's secret is derived from the token's verifier.
+// The request and response of the session in which a guest joins at any host. The session's secret is derived from the token's
+// public key (its verifier).
 
 import Identity
 import Primitives
@@ -9,7 +10,9 @@ package struct GuestRequest: Hashable, Sendable {
     package let time: WallTime
     private let signed: SignedBytes
 
-    /// - Parameter trustRequest: as `TrustRequest.signed` made it.
+    /// Returns an encoded request, signed with the guest token's key.
+    ///
+    /// - Parameter trustRequest: the output of `TrustRequest.signed`.
     package static func encoded(_ trustRequest: [UInt8], at time: WallTime, signedBy key: SigningKeyPair)
         -> [UInt8]
     {
@@ -33,11 +36,11 @@ package struct GuestRequest: Hashable, Sendable {
     }
 }
 
-/// `[1, answer, [statement…], is final]`.
+/// A host's response to a `GuestRequest`, encoded as `[1, answer, [statement…], is final]`.
 package struct GuestAnswer: Hashable, Sendable {
-    /// An admission has the trust bundle from the time of the token's creation.
+    /// The admission or refusal. An admission contains the trust bundle from the time of the token's creation.
     package let answer: JoinAnswer
-    /// The statements about managers since then, by which the guest verifies a later manager's root.
+    /// The signed statements about manager changes since the token was created, with which the guest verifies a newer manager's root.
     package let statements: [ManagerStatement]
     /// Whether the guest shouldn't ask other hosts, which may not know of a cancellation yet.
     package let isFinal: Bool
@@ -70,8 +73,8 @@ package struct GuestAnswer: Hashable, Sendable {
 }
 
 extension TrustBundle {
-    /// The bundle that a guest derives from this bundle and later statements. A joining guest can't observe the managers'
-    /// silence, so it accepts the takeover of any standby.
+    /// Returns the bundle that a guest derives by applying later manager statements. A takeover by any standby manager is
+    /// accepted, because a joining guest can't observe whether the managers were unreachable.
     package func asGuest(taking statements: [ManagerStatement]) -> TrustBundle {
         let next: TrustBundle? = try? taking(statements) { takeover, roster in
             roster.standbys.contains { $0.subject == takeover.subject }
@@ -79,8 +82,8 @@ extension TrustBundle {
         return next ?? self
     }
 
-    /// Whether a guest should use this certificate. The policy revokes a manager shortly before its root ends, so that
-    /// guests have time to get certificates from other managers.
+    /// Returns whether the certificate was signed by an active root whose manager isn't revoked. The policy revokes a manager
+    /// shortly before its root is retired, so that guests have time to get certificates from other managers.
     package func isByCurrentManager(_ certificate: Certificate, revoked: Set<[UInt8]>) -> Bool {
         isByActiveRoot(certificate)
             && !roster.managers.contains {

@@ -8,9 +8,9 @@ package enum GuestTokenMessage: Hashable, Sendable {
     case fetch([[UInt8]])
     /// The next bytes of a `SharedGuestToken`, which may be larger than a message.
     case part([UInt8], isLast: Bool)
-    /// Passes a `GuestRequest` to a manager.
+    /// Forwards a guest's `GuestRequest` to a manager for signing.
     case certify(number: UInt64, recordID: [UInt8], request: [UInt8])
-    /// The manager's `HostReply`.
+    /// The manager's encoded `HostReply` to a `certify` message.
     case certified(number: UInt64, reply: [UInt8])
 
     package static let idsMaximum: Int = 200

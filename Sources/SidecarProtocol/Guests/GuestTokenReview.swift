@@ -6,13 +6,13 @@ import Primitives
 package struct GuestTokenReview {
     package enum Problem: Hashable, Sendable {
         case expiresSoon
-        /// Certificates that were signed before the expiry may still be in use.
+        /// The token has expired, but certificates that were signed before then may still be in use.
         case expired
-        /// No host that admits guests has any of the token's addresses.
+        /// None of the addresses in the token belongs to a host that admits guests any more.
         case addressesGone
         /// A new guest can't derive the current managers from the token's trust bundle.
         case managersChanged
-        /// The trust bundle will soon drop the removal that keeps the token.
+        /// The token's manager was removed, and the trust bundle will soon drop the removal statement that keeps the token valid.
         case managerRemoved
     }
 
@@ -34,13 +34,13 @@ package struct GuestTokenReview {
         token.state(in: bundle.roster, isRevoked: revoked.contains, at: now)
     }
 
-    /// The hosts at the token's addresses, at which a guest without state can join.
+    /// Returns the hosts at the token's addresses, where a guest without saved state can join.
     package func entrances(of token: SharedGuestToken) -> [KnownHost] {
         let addresses: Set<JoinToken.Address> = Set(token.addresses.map(\.value))
         return hosts.filter { $0.endpoints.contains { addresses.contains(.endpoint($0)) } }
     }
 
-    /// Returns the most urgent problem.
+    /// Returns the token's most urgent problem, or nil if it has none.
     package mutating func problem(of token: SharedGuestToken) -> Problem? {
         switch state(of: token) {
         case .cancelled, .ended: return nil
@@ -69,7 +69,7 @@ package struct GuestTokenReview {
 }
 
 extension SharedGuestToken {
-    /// The beginning of a token's ID, as commands show it.
+    /// Returns the abbreviated token ID that commands display.
     package static func shortID(_ id: [UInt8]) -> String { id.prefix(6).hex }
 
     package var shortID: String { Self.shortID(terms.id) }
@@ -77,7 +77,7 @@ extension SharedGuestToken {
     /// Whether a certificate that was signed for the token could still be valid.
     package func mayHaveGuests(at now: WallTime) -> Bool { now < terms.expires + Limits.guestLifetime }
 
-    /// Continues a sentence whose subject is the token.
+    /// Returns a description of the problem, phrased to follow the token as the subject of a sentence.
     package func text(of problem: GuestTokenReview.Problem) -> String {
         switch problem {
         case .expiresSoon:

@@ -5,12 +5,13 @@ import Primitives
 
 package struct GuestTokenStore: Equatable, Sendable {
     package let domain: TrustDomainID
-    /// Inactive tokens stay while there is room, so that their guests learn why they are refused.
+    /// The stored tokens. Inactive tokens are retained while there is room, so that their guests can be told why they are refused.
     package private(set) var records: [SharedGuestToken] = []
 
     package init(domain: TrustDomainID) { self.domain = domain }
 
-    /// The tokens without duplicates, the oldest first. A manager with an older disk may have described a token twice.
+    /// The tokens without duplicates, oldest first. Duplicates can occur if a manager with outdated disk state has shared a token
+    /// twice.
     package var tokens: [SharedGuestToken] {
         let groups = Dictionary(grouping: records) { $0.termsID + $0.signer }
         return groups.values.compactMap { $0.max { $0.addresses.count < $1.addresses.count } }
@@ -19,7 +20,7 @@ package struct GuestTokenStore: Equatable, Sendable {
 
     package func record(_ id: [UInt8]) -> SharedGuestToken? { records.first { $0.recordID == id } }
 
-    /// Returns false if the token is already known, isn't signed by a manager, or finds no room.
+    /// Adds a token. Returns false if it is already known, isn't signed by a manager, or doesn't fit in the store.
     package mutating func insert(
         _ token: SharedGuestToken, _ bundle: TrustBundle, isRevoked: ([UInt8]) -> Bool, at now: WallTime
     ) -> Bool {
@@ -52,7 +53,7 @@ package struct GuestTokenStore: Equatable, Sendable {
 }
 
 extension Limits {
-    /// The guest tokens of all managers together.
+    /// The maximum total number of guest tokens across all managers.
     package static let sharedGuestTokensMaximum: Int = 2_048
     package static let guestTokenStoreBytesMaximum: Int = 34 << 20
     /// How long a host remembers an expired token.

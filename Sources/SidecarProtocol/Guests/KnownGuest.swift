@@ -23,7 +23,7 @@ package struct KnownGuest: Hashable, Sendable {
             self.init(workload, id: id)
         }
 
-        /// The first instances in a fixed order, as many as fit into a message between nodes.
+        /// Sorts the instances, and returns as many from the start as fit into a message between nodes.
         package static func fitting(_ all: [Instance]) -> [Instance] {
             var room: Int = Limits.nodeRecordBytesMaximum / 2
             return all.sorted { ($0.workload, $0.id.bytes.hex) < ($1.workload, $1.id.bytes.hex) }.prefix {
@@ -45,12 +45,13 @@ package struct KnownGuest: Hashable, Sendable {
     /// The key ID of the root that signed the guest's certificate; empty if the host is of an earlier release.
     package var rootKeyID: [UInt8] = []
     package var instances: [Instance] = []
-    /// Whether any manager can renew the guest's certificate. Guests of `fbf1f80b` depend on their token's manager.
+    /// Whether any manager can renew the guest's certificate. Guests built from commit `fbf1f80b` depend on the manager that
+    /// created their token.
     package var renewsAnywhere: Bool = false
-    /// Whether the guest's host was lost a moment ago. The guest may still be running.
+    /// Whether the connection to the guest's host was recently lost. The guest may still be running.
     package var isStranded: Bool = false
 
-    /// Nil unless the certificate is that of a guest's issuer.
+    /// Creates a description from a guest's issuer certificate. Returns nil for any other certificate.
     package init?(_ issuer: Certificate, host: String, since: WallTime) {
         guard let name = issuer.hostName, let tokenID = issuer.guestTokenID else { return nil }
         self.name = name

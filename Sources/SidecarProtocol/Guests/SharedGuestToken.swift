@@ -1,12 +1,12 @@
-// A guest token as every host knows it, signed by the root of the manager that created it.
+// The public record of a guest token, which is shared with all hosts and signed by the root of the manager that created it.
 //
 // Theory of operation
 //
-//   A guest derives a signing key from the token's secret. Hosts hold only the public key, the verifier, so any manager
-//   can check a guest's request, and no host can make a request from what it holds.
+//   A guest derives a signing key from the token's secret. Hosts hold only the public key (the verifier), so any
+//   manager can check a guest's request, but no host can forge one.
 //
-//   The token is valid while its signer is an active root. The removal of that root keeps the token by listing its
-//   `termsID`, in the same way as it keeps the keys of the remaining hosts.
+//   The token is valid while its signer is an active root. When that root is removed, the removal statement keeps
+//   the token valid by listing its `termsID`, just as it lists the keys of the remaining hosts.
 //
 // Signed body: `[1, token, verifier, manager, signer's key ID, [[address, is a host's]…]]`.
 
@@ -17,7 +17,7 @@ package struct SharedGuestToken: Hashable, Sendable {
     /// An address in the token's text.
     package struct Address: Hashable, Sendable {
         package let value: JoinToken.Address
-        /// Whether a host announced it. mesh can't tell where other addresses lead, such as names and forwarded ports.
+        /// Whether a host announced this address. mesh can't tell where other addresses, such as DNS names and forwarded ports, lead.
         package let isOfHost: Bool
 
         package init(_ value: JoinToken.Address, isOfHost: Bool) {
@@ -37,7 +37,7 @@ package struct SharedGuestToken: Hashable, Sendable {
 
     package enum State: String, Sendable {
         case active, expired, cancelled
-        /// The signer's root was removed or replaced.
+        /// The token is no longer valid, because the root that signed it was removed or replaced.
         case ended
     }
 
@@ -45,10 +45,10 @@ package struct SharedGuestToken: Hashable, Sendable {
     package let verifier: SigningPublicKey
     /// The name of the manager that created the token, and that holds its secret.
     package let manager: String
-    /// The key ID of that manager's root.
+    /// The key ID of the manager's root that signed this token.
     package let signer: [UInt8]
     package let addresses: [Address]
-    /// Names these bytes between hosts.
+    /// The ID by which hosts refer to this record: a hash of its signed body.
     package let recordID: [UInt8]
     private let signed: SignedBytes
 
@@ -64,7 +64,7 @@ package struct SharedGuestToken: Hashable, Sendable {
             canonical: SignedBytes(body: body.encoded(), context: .guestToken, signedBy: root).encoded())
     }
 
-    /// Checks only the form; see `isVerified`.
+    /// Decodes a token without verifying its signature; see `isVerified`.
     package init(canonical bytes: [UInt8]) throws(CBORError) {
         signed = try SignedBytes(canonical: bytes)
         let (schema, fields) = try CBORFields.message(
@@ -80,7 +80,8 @@ package struct SharedGuestToken: Hashable, Sendable {
 
     package var encoded: [UInt8] { signed.encoded() }
 
-    /// Covers the rights and the lifetime, so that a removed root can't widen a token that its removal has kept.
+    /// A hash of the token's rights, lifetime and verifier. A root's removal lists this ID, so that the removed root can't widen
+    /// a token that stays valid.
     package var termsID: [UInt8] { Array(SHA256.hash(terms.item.encoded() + verifier.bytes).prefix(16)) }
 
     package func isVerified(by bundle: TrustBundle) -> Bool {
@@ -94,7 +95,9 @@ package struct SharedGuestToken: Hashable, Sendable {
         roster.isActive(signer) || roster.keeps(termsID, of: signer)
     }
 
-    /// - Parameter isRevoked: whether the policy revokes a key ID or a token's ID.
+    /// Returns whether the token is active, expired, cancelled, or invalid because its signer was removed.
+    ///
+    /// - Parameter isRevoked: returns whether the policy revokes a key ID or a token ID.
     package func state(in roster: ManagerRoster, isRevoked: ([UInt8]) -> Bool, at now: WallTime) -> State {
         if isRevoked(terms.id) { return .cancelled }
         guard isSignerTrusted(roster) else { return .ended }
@@ -112,7 +115,7 @@ package struct SharedGuestToken: Hashable, Sendable {
         case .cancelled: throw .guestTokenCancelled
         case .ended: throw .guestTokenEnded
         }
-        // This also limits the time in which a host that has seen the request can repeat it.
+        // The clock check also limits the time in which a host that has seen the request can replay it.
         if let refusal = JoinRefusal.ofClock(request.time, at: now) { throw refusal }
         guard !isRevoked(request.trustRequest.issuerKey.keyID) else { throw .guestRevoked }
         try GuestRegister.validate(terms.names)
@@ -121,7 +124,7 @@ package struct SharedGuestToken: Hashable, Sendable {
 }
 
 extension Limits {
-    /// The largest trust bundle has room.
+    /// The maximum size of an encoded guest token, which leaves room for the largest trust bundle.
     package static let sharedGuestTokenBytesMaximum: Int = 16_384
     package static let guestAddressesMaximum: Int = 10
 }

@@ -1,28 +1,28 @@
-// Which version of a callee a caller's next flow goes to, where they have shares.
+// Distributes a caller's flows evenly over the versions of a callee in a weighted traffic split.
 //
 // Theory of operation
 //
-//   Drawn at random, shares miss by a percent in one of twenty times over 10,000 flows. So each flow has a point on a
-//   circle, whose arcs are the versions, and the points are as even as can be: each flow of a caller lies the golden
-//   ratio after its last one. Where thousands of callers have a flow or two each, their first points matter as much: a
-//   callee numbers its callers, and these lie √2 apart. The two steps have no common multiple, so that
-//   any part of the callers, and of their flows, is even too.
+//   With random choice, the shares would be off by one percent in one of twenty runs of 10,000 flows. Instead, each
+//   flow gets a point on a circle whose arcs are the versions, and a caller's consecutive points are the golden
+//   ratio apart, which spreads them as evenly as possible. If thousands of callers have only a flow or two each,
+//   their first points matter just as much, so a callee numbers its callers, and their first points are √2 apart.
+//   The two steps have no common multiple, so any subset of the callers and of their flows is spread evenly too.
 
 package struct FlowSpread: Hashable, Sendable {
-    /// 2⁶⁴ is the whole circle.
+    /// The next flow's position on the circle, whose full circumference is 2⁶⁴.
     private var point: UInt64
 
-    /// (√5 - 1) / 2 and √2 - 1 of the circle.
+    /// The steps between consecutive flows and between consecutive callers: (√5 - 1) / 2 and √2 - 1 of the circle.
     private static let flowStep: UInt64 = 0x9E37_79B9_7F4A_7C15
     private static let callerStep: UInt64 = 0x6A09_E667_F3BC_C908
 
-    /// - Parameter caller: the number that the callee has given.
+    /// Creates a sequence whose starting point is derived from the number that the callee assigned to this caller.
     package init(caller: UInt64) { point = caller &* FlowSpread.callerStep }
 
-    /// For callees that don't number their callers.
+    /// Creates a sequence that starts at `point`, for callees that don't number their callers.
     package init(at point: UInt64) { self.point = point }
 
-    /// The point of the next flow.
+    /// Returns the next flow's point on the circle, and advances the sequence.
     package mutating func next() -> UInt64 {
         defer { point &+= FlowSpread.flowStep }
         return point

@@ -1,14 +1,14 @@
-// The choice among instances that would all take a flow. Pure: time and chance are arguments.
+// Chooses among the instances that could all accept a flow. The logic is pure: time and randomness are arguments.
 //
 // Theory of operation
 //
-//   left out? ─▶ versions by their shares ─▶ one that is to be tried again ─▶ the nearest ─▶ the better of two
+//   drop excluded instances ─▶ pick a version by weight ─▶ retry an excluded instance ─▶ nearest ─▶ better of two
 //
-//   At most half of the instances are left out, so that a fault of them all doesn't lead everybody to the last one.
-//   Near ones take the flows of near callers, the same host's first and then the same zone's, unless they are clearly
-//   slower than farther ones, or have far more to do.
-//   Among equally near ones two are drawn, and the flow goes to that with the lower cost: latency times load. The best
-//   of all would be everybody's choice at once, until its load is known.
+//   At most half of the instances are excluded, so that a fault common to all doesn't send every caller to the last one.
+//   Nearby instances are preferred, first on the same host and then in the same zone, unless they are clearly slower
+//   or far busier than more distant ones. Among equally near instances, two are picked at random, and the one with the
+//   lower cost (latency times load) wins. Always picking the best would make all callers choose it at the same time,
+//   until its new load is reported.
 
 import Identity
 import Primitives
@@ -26,7 +26,7 @@ package struct InstanceChoice {
         package var locality: Locality
         package var version: VersionPrefix?
         package var experience: InstanceStatistics
-        /// Other callers' flows at the instance, as it reported them.
+        /// The number of other callers' flows at the instance, as the instance reported it.
         package var others: Double
 
         package init(
@@ -44,12 +44,14 @@ package struct InstanceChoice {
     }
 
     private let now: MonotonicTime
-    /// In nanoseconds; latencies below half a millisecond count as equal.
+    /// The lowest measured latency among the candidates, in nanoseconds. Latencies below half a millisecond count as equal.
     private let bestLatency: Double
 
+    /// Returns the candidate that should receive the flow, or nil if there is none.
+    ///
     /// - Parameters:
-    ///   - split: the shares of the callee's versions, and the flow's point among them.
-    ///   - chances: drawn from as often as needed.
+    ///   - split: the weights of the callee's versions, and the flow's point among them.
+    ///   - chances: the random number generator.
     package static func pick(
         _ all: [Candidate], split: (shares: VersionShares, point: UInt64)? = nil,
         at now: MonotonicTime, chances: inout some RandomNumberGenerator
@@ -67,7 +69,7 @@ package struct InstanceChoice {
         bestLatency = max(500_000, known.min() ?? 0)
     }
 
-    /// The candidates that aren't left out; at most half of all are left out.
+    /// Returns the candidates that aren't temporarily excluded for failures. At most half of all candidates are excluded.
     package static func healthy(_ all: [Candidate], at now: MonotonicTime) -> [Candidate] {
         let out = all.filter { $0.experience.isLeftOut(at: now) }
         guard !out.isEmpty else { return all }
@@ -79,7 +81,8 @@ package struct InstanceChoice {
         return all.filter { !kept.contains($0.link) }
     }
 
-    /// Versions without an instance leave their shares to the others; if no listed version runs, all candidates count.
+    /// Returns the candidates of the version that `point` selects. The weight of a version without instances goes to the others.
+    /// If no listed version is running, all candidates are returned.
     static func ofVersion(
         _ candidates: [Candidate], _ shares: VersionShares, _ point: UInt64
     ) -> [Candidate] {
@@ -89,7 +92,7 @@ package struct InstanceChoice {
         return zip(candidates, groups).filter { $0.1 == chosen }.map(\.0)
     }
 
-    // MARK: Near and far
+    // MARK: Locality
 
     private func nearest(
         _ candidates: [Candidate], _ chances: inout some RandomNumberGenerator
@@ -117,7 +120,7 @@ package struct InstanceChoice {
         return latency > 2 * self.latency(far) + 2_000_000
     }
 
-    // MARK: The better of two
+    // MARK: Best of two random choices
 
     private func better(of tier: [Candidate], _ chances: inout some RandomNumberGenerator) -> Candidate? {
         guard tier.count > 1 else { return tier.first }
@@ -130,6 +133,7 @@ package struct InstanceChoice {
         candidate.experience.expectedLatency(at: now, best: bestLatency)
     }
 
-    /// A few flows more or less say little of programs that work on many at once.
+    /// Returns the candidate's latency multiplied by its load. The load is offset by 4, because a few flows more or less matter
+    /// little to a concurrent program.
     private func cost(_ candidate: Candidate) -> Double { latency(candidate) * (4 + candidate.load) }
 }

@@ -3,9 +3,9 @@
 import Primitives
 
 package struct InstanceLoad: Hashable, Sendable {
-    /// Flows that its sidecar has open, to and from anybody.
+    /// The number of inbound and outbound flows that the instance's sidecar has open.
     package var flows: UInt32
-    /// The caller's number, which the callee assigns in rising order.
+    /// The sequence number that the callee has assigned to the receiving caller.
     package var caller: UInt32
 
     package init(flows: UInt32, caller: UInt32) {
@@ -15,7 +15,7 @@ package struct InstanceLoad: Hashable, Sendable {
 
     var item: CBOR { .array([.unsigned(UInt64(flows)), .unsigned(UInt64(caller))]) }
 
-    /// Nil where a newer version encodes it differently.
+    /// Decodes a load report, or returns nil if the format is unknown, as it may be from a newer version.
     init?(_ item: CBOR) {
         guard let fields = try? CBORFields(array: item) else { return nil }
         try? self.init(
@@ -23,7 +23,8 @@ package struct InstanceLoad: Hashable, Sendable {
             caller: UInt32(truncatingIfNeeded: fields.unsigned(1)))
     }
 
-    /// Whether a caller that was told `other` should hear of it: a quarter more or less, and not for a few flows.
+    /// Returns whether the load has changed enough since `other` to be reported again: by more than a quarter, and by more than 8
+    /// flows.
     package func differs(from other: InstanceLoad?) -> Bool {
         guard let other else { return true }
         let difference = flows > other.flows ? flows - other.flows : other.flows - flows

@@ -1,35 +1,35 @@
-// A caller's statistics for one port of one instance, from its own flows.
+// A caller's statistics for one port of one instance, gathered from its own flows.
 //
 // Theory of operation
 //
-//   An instance that fails several flows in a row is left out for a pause; then one flow tries it, and the pause
-//   doubles or is over. Successes are answers of its program: bytes that came back. An instance that accepts connections and says
-//   nothing hasn't worked yet.
+//   An instance that fails several flows in a row is excluded for a while. One trial flow then either ends the
+//   exclusion or doubles its length. A flow succeeds only if the program sends bytes back; accepting the
+//   connection isn't enough.
 
 import Identity
 import Primitives
 
 package struct InstanceStatistics: Sendable {
-    /// Our flows to the instance: open ones, and in total.
+    /// The number of this caller's open flows to the instance, and the total number so far.
     package private(set) var open = 0
     package private(set) var taken: UInt64 = 0
-    /// How long it takes to accept and to answer, as a moving average; nil before its first answer.
+    /// The moving average of the time to accept a flow and respond, in nanoseconds. Nil until the first response.
     private var latency: Double?
     private var measuredAt = MonotonicTime(nanoseconds: 0)
     /// Consecutive failures.
     package private(set) var failures = 0
-    /// Total failures, and how often the instance was left out.
+    /// The total number of failures, and the number of times that the instance was excluded.
     package private(set) var failed: UInt64 = 0
     package private(set) var pauses: UInt64 = 0
-    /// Why it is left out, and until when at the least.
+    /// The instance's current exclusion from load balancing: its reason and earliest end. Nil if it isn't excluded.
     package private(set) var pause: Pause?
 
     package struct Pause: Sendable {
         package var reason: String
         package var end: MonotonicTime
-        /// How many pauses there have been without a success.
+        /// The number of consecutive exclusions without a success in between.
         package var count = 1
-        /// The flow that probes the instance.
+        /// The trial flow that tests whether the instance has recovered.
         package var trial: FlowHandle?
     }
 
@@ -45,7 +45,7 @@ package struct InstanceStatistics: Sendable {
 
     package var measured: MonotonicTime.Duration? { latency.map { .init(nanoseconds: UInt64($0)) } }
 
-    /// In nanoseconds. An old measurement decays towards the best latency.
+    /// Returns the estimated latency in nanoseconds. The measurement decays towards `best` as it ages.
     func expectedLatency(at now: MonotonicTime, best: Double) -> Double {
         guard let latency, latency > best else { return best }
         return best + (latency - best) / (1 + age(at: now))
@@ -81,11 +81,11 @@ package struct InstanceStatistics: Sendable {
         pause = nil
     }
 
-    /// - Returns: whether it is left out from now on.
+    /// Records a failed flow. Returns true if the failure starts or renews an exclusion of the instance.
     package mutating func failed(_ flow: FlowHandle, _ reason: String, at now: MonotonicTime) -> Bool {
         failures += 1
         failed &+= 1
-        // A flow that began before the pause says nothing new.
+        // During an exclusion, only the trial flow's failure extends it, because other flows give no new information.
         if let pause, pause.trial != flow { return false }
         guard pause != nil || failures >= Limits.instanceFailuresMaximum else { return false }
         let count = (pause?.count ?? 0) + 1
@@ -107,12 +107,12 @@ package struct InstanceStatistics: Sendable {
         }
     }
 
-    /// After so long without a measurement, half of what set an instance apart from the best is forgotten.
+    /// The decay time of measurements. After this long without a new one, the instance's difference from the best latency counts half.
     package static let memory = MonotonicTime.Duration.seconds(10)
 }
 
 extension Limits {
-    /// So many failures in a row, and an instance is left out.
+    /// The number of consecutive failures after which an instance is temporarily excluded.
     package static let instanceFailuresMaximum = 3
     package static let instancePauseFirst = MonotonicTime.Duration.seconds(1)
     package static let instancePauseMaximum = MonotonicTime.Duration.seconds(60)

@@ -1,18 +1,18 @@
-// The choice of an instance for each request. Pure: the time is an argument.
+// Chooses an instance for each HTTP request. The logic is pure: the time is an argument.
 //
 // Theory of operation
 //
-//   left out? ─▶ versions by their shares ─▶ a trial ─▶ the nearest that are neither busy nor slow ─▶ the one whose turn it is
+//   drop excluded ─▶ pick a version by weight ─▶ trial ─▶ nearest that are neither busy nor slow ─▶ round robin
 //
-//   The first three steps are those of `InstanceChoice`. Its comparison of average latencies doesn't suit requests: their duration
-//   depends more on the request than on the instance, and one slow request would starve an instance for minutes.
+//   The first three steps are those of `InstanceChoice`. Its comparison of average latencies doesn't suit requests:
+//   their duration depends more on the request than on the instance, so one slow request would starve an instance for minutes.
 
 import Identity
 import Primitives
 import Workloads
 
 package struct RequestBalancer {
-    /// A request that waits for its answer.
+    /// Tracks a request that is waiting for its response.
     package struct Ticket {
         fileprivate let link: LinkID
         fileprivate let number: FlowHandle
@@ -26,9 +26,9 @@ package struct RequestBalancer {
 
     package enum Need {
         case request
-        /// The first instance of a connection: the one that has the fewest.
+        /// The first request of a new connection, which prefers the instance with the fewest connections.
         case newConnection
-        /// A request of a connection that would have to give up one of these instances for another.
+        /// A request on a connection that already uses these instances, and would have to give one up to use another.
         case requestNear([LinkID], connections: Int)
     }
 
@@ -38,12 +38,12 @@ package struct RequestBalancer {
         var turn: UInt64 = 0
         var chosenAt: MonotonicTime?
         var connectionCount: Int = 0
-        /// A slow instance is skipped until then, and can recover with its next answer.
+        /// The time until which the instance is skipped for being slow. Its next response can clear the mark.
         var slowUntil = MonotonicTime(nanoseconds: 0)
-        /// In nanoseconds. It falls with one fast answer, and rises only with many slow answers in a row.
+        /// The latency estimate in nanoseconds. One fast response lowers it, but only many consecutive slow responses raise it.
         var latency: UInt64 = 0
         var lastDuration: UInt64?
-        /// Nil if nothing has happened since the last summary.
+        /// The request counts since the last summary, or nil if there were no requests or failures.
         var summary: RequestSummary?
 
         var load: Int { candidate.experience.open }
@@ -54,7 +54,8 @@ package struct RequestBalancer {
     private var spread: FlowSpread
     private var sequence: UInt64 = 0
 
-    /// In nanoseconds. A busy host's scheduler delays single programs by tens of milliseconds, which says nothing about an instance.
+    /// The latency difference, in nanoseconds, below which an instance isn't considered slow. A busy host's scheduler can delay
+    /// any program by tens of milliseconds.
     private static let slowMargin: UInt64 = 50_000_000
     private static let comparisonInterval: MonotonicTime.Duration = .seconds(10)
 
@@ -79,7 +80,7 @@ package struct RequestBalancer {
 
     private func index(of link: LinkID?) -> Int? { members.firstIndex { $0.candidate.link == link } }
 
-    /// Nil if the route doesn't list the instance.
+    /// Returns the state of the instance on `link`, or nil if the route doesn't list it.
     package func state(of link: LinkID?) -> RequestRoute.State? { index(of: link).map { members[$0].state } }
 
     package func hasOpenInstance(besides link: LinkID?) -> Bool {
@@ -89,7 +90,7 @@ package struct RequestBalancer {
     package var openCount: Int { members.count { $0.state == .open } }
 
     package mutating func moveConnection(from old: LinkID?, to new: LinkID?) {
-        // An instance that has left the route and returned doesn't know its earlier connections.
+        // Don't go below zero, because an instance that has left the route and returned has lost its connection count.
         if let index = index(of: old), members[index].connectionCount > 0 {
             members[index].connectionCount -= 1
         }
@@ -98,7 +99,7 @@ package struct RequestBalancer {
 
     // MARK: Choosing
 
-    /// Returns nil if no instance is open.
+    /// Returns the session of the instance that should get the request, or nil if no instance is open.
     package mutating func choose(
         for need: Need = .request, avoiding avoided: LinkID? = nil, at now: MonotonicTime
     ) -> LinkID? {
@@ -132,7 +133,8 @@ package struct RequestBalancer {
         guard let staying = own.min(by: { members[$0].turn < members[$1].turn }) else {
             return next(among: eligible, byConnections: true, at: now)
         }
-        // An instance that has been idle for eight rounds of all connections has only idle ones, or none. A request takes two numbers.
+        // An instance that has been idle for eight rounds of all connections has no active connection, so move this one to it.
+        // The factor is 16 because each request advances `sequence` twice.
         let isStarved: Bool =
             members[due].load == 0 && sequence - members[due].turn > 16 * UInt64(connections)
         return isStarved ? due : staying
@@ -163,8 +165,8 @@ package struct RequestBalancer {
         return idlest
     }
 
-    /// Returns a farther instance that should get this request instead. A near instance is slow only in comparison with
-    /// another instance, and farther instances otherwise get no requests that could be measured.
+    /// Returns a more distant instance that should get this request as a latency probe, or nil. A near instance can be judged
+    /// slow only by comparison, and distant instances otherwise get no requests to measure.
     private func comparison(for near: Int, among eligible: [Int], at now: MonotonicTime) -> Int? {
         guard members[near].latency > Self.slowMargin else { return nil }
         let farther: [Int] = eligible.filter {
@@ -188,7 +190,7 @@ package struct RequestBalancer {
     }
 
     package mutating func finish(_ ticket: Ticket, _ result: Result, at now: MonotonicTime) {
-        // An instance that has left the route and returned doesn't know its earlier requests.
+        // Ignore the result if the instance has left the route and returned, because its earlier requests are no longer counted.
         guard let index = index(of: ticket.link), members[index].load > 0 else { return }
         if result == .succeeded {
             members[index].candidate.experience.succeeded()
@@ -200,7 +202,8 @@ package struct RequestBalancer {
         members[index].candidate.experience.end(ticket.number)
     }
 
-    /// An instance is judged only when it answers, because an old latency may stem from requests that were slow everywhere.
+    /// Updates an instance's latency from a response, and marks it as slow if necessary. This is done only on responses, because
+    /// an old latency may come from requests that were slow on all instances.
     private mutating func measure(_ index: Int, _ duration: MonotonicTime.Duration, at now: MonotonicTime) {
         let latency: UInt64 = min(duration.nanoseconds, members[index].latency * 5 / 4 + 100_000)
         (members[index].latency, members[index].lastDuration) = (latency, duration.nanoseconds)
@@ -223,7 +226,7 @@ package struct RequestBalancer {
         members.indices.compactMap { index in
             var summary: RequestSummary? = members[index].summary.take()
             summary?.hasUnanswered = members[index].load > 0
-            // The only instance is never left out.
+            // A sole instance is never reported as excluded.
             if members.count > 1, let end = members[index].candidate.experience.pause?.end, now < end {
                 summary?.pause = end - now
             }

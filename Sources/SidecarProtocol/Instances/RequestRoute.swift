@@ -3,7 +3,8 @@
 import Identity
 import Primitives
 
-/// The instances that the requests to one port of a callee may go to. Leaving and denying instances aren't listed.
+/// The instances that may receive the requests to one port of a callee. Instances that are being replaced or deny this caller
+/// aren't listed.
 package struct RequestRoute: Hashable, Sendable {
     package enum State: UInt8, Sendable {
         case open
@@ -28,7 +29,7 @@ package struct RequestRoute: Hashable, Sendable {
 
     package var instances: [Instance]
     package var split: TrafficSplit?
-    /// The first point of this caller's `FlowSpread`.
+    /// The starting point of this caller's `FlowSpread`, which distributes requests over a traffic split.
     package let point: UInt64
 
     package init(instances: [Instance] = [], split: TrafficSplit? = nil, point: UInt64 = 0) {
@@ -38,7 +39,7 @@ package struct RequestRoute: Hashable, Sendable {
     }
 }
 
-/// The requests to one instance since the previous summary.
+/// The request statistics of one instance since the previous summary.
 package struct RequestSummary: Hashable, Sendable {
     package static let pauseReason: String = "fails requests"
 
@@ -46,7 +47,7 @@ package struct RequestSummary: Hashable, Sendable {
     package var requests: UInt64 = 0
     package var failures: UInt64 = 0
     package var hasUnanswered: Bool = false
-    /// How much longer the instance is left out.
+    /// The remaining time for which the instance is excluded from load balancing, or nil.
     package var pause: MonotonicTime.Duration?
 
     package init(link: LinkID) { self.link = link }

@@ -1,5 +1,5 @@
-// The first piece of a host's backup: which host it is, and all that it takes to look whether that host still runs.
-// The pieces after it are a tar archive of the state directory.
+// The header of a host's backup. It identifies the host, and holds everything needed to check whether that host is still running.
+// The chunks after it form a tar archive of the state directory.
 
 import Identity
 import Primitives
@@ -7,11 +7,11 @@ import Primitives
 package struct BackupLabel: Hashable, Sendable {
     package var made: WallTime
     package var identity: TrustGrant
-    /// Where the host's node listened.
+    /// The endpoints on which the host's node was listening.
     package var endpoints: [Endpoint]
-    /// The host's node.yaml; empty where it had none.
+    /// The contents of the host's node.yaml, or empty if it had none.
     package var nodeFile: [UInt8]
-    /// Whether one node served all of its users.
+    /// Whether a single node served all users of the machine.
     package var isShared: Bool
 
     package init(

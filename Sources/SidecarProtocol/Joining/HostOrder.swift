@@ -1,54 +1,57 @@
-// Requests about other hosts, which `mesh invite` and the node send to the issuer over its unix socket.
+// Requests about the domain's other hosts, which `mesh invite` and the node send to the issuer over its Unix socket.
 //
-// Arrays of a kind and its fields, as the issuer's other messages besides certificate requests are. Only the node's
-// own user and root are answered.
+// Each is encoded as an array of a kind and its fields, like all of the issuer's messages except certificate requests. Only the
+// node's own user and root get a response.
 
 import Identity
 import Primitives
 
 package enum HostOrder: Hashable, Sendable {
+    /// Creates an invitation for new hosts.
+    ///
     /// - Parameters:
     ///   - proof: the hash of `InvitationSecret.proof`.
-    ///   - names: what a host may run that comes by it.
-    ///   - hosts: how many may come.
-    ///   - manages: whether they become managers, while there is room.
+    ///   - names: the workloads that the invited hosts may run.
+    ///   - hosts: the number of hosts that may join.
+    ///   - manages: whether they become managers, up to the limit.
     case invite(
         proof: [UInt8], names: [IdentityPattern], for: MonotonicTime.Duration, hosts: Int = 1,
         manages: Bool = false)
-    /// A joining host asks, having proved that it knows the join token.
+    /// Admits a joining host that has proved that it knows the join token.
     case admit(proof: [UInt8], JoinRequest)
-    /// Does this issuer's certificate have to be renewed by a root elsewhere? Answered by `request`, or `done`.
+    /// Asks whether this issuer's certificate must be renewed by a root on another host. The reply is `request` or `done`.
     case renewal
-    /// Does this host lack a certificate by which it may operate the domain? Answered by `request`, or `done`.
+    /// Asks whether this host lacks a certificate for operating the domain. The reply is `request` or `done`.
     case operating
-    /// A `TrustRequest`, or a `PolicyKeyRequest`, of an issuer that was let in before. Answered by `certificate`.
+    /// Signs a `TrustRequest` or `PolicyKeyRequest` from a host that was admitted earlier. The reply is `certificate`.
     ///
-    /// - Parameter shown: the certificate of the asking host's issuer, from its handshake.
+    /// - Parameter shown: the requesting host's issuer certificate, from its handshake.
     case renew(request: [UInt8], shown: [UInt8]? = nil)
-    /// This issuer's next certificate, or that of its host's operator's or policy key.
+    /// Installs a new certificate for this issuer, or for its host's operator key or policy key.
     case take(certificate: [UInt8])
-    /// `mesh hosts remove`.
+    /// Removes a host from the domain, for `mesh hosts remove`.
     case remove(host: String)
-    /// Invalidates all join tokens made so far.
+    /// Invalidates all existing join tokens.
     case endInvitations
     /// `mesh hosts promote`: the host becomes a manager, or will once it offers its root.
     case promote(host: String)
-    /// Has this host a root to offer? Answered by `request`, or `done`.
+    /// Asks whether this host has a root key to offer in order to become a manager. The reply is `request` or `done`.
     case offer
-    /// Statements about managers that neighbours have, and the ids of those takeovers that the node accepts.
+    /// Applies the statements about managers that neighboring nodes hold. `takeovers` lists the IDs of the takeovers that the
+    /// node accepts.
     case learn(statements: [[UInt8]], takeovers: [[UInt8]])
-    /// Ends the roots of these key ids, but for the keys that they go on certifying.
+    /// Retires the roots with these key IDs. The keys in `keeping` remain certified by them.
     case end(roots: [[UInt8]], host: String, keeping: [[UInt8]])
-    /// This host becomes a manager on its own authority, unless it is one, and certifies the keys that it lacks.
+    /// Makes this host a manager on its own authority, unless it already is one, and certifies the keys that it lacks.
     case takeOver
-    /// `mesh hosts accept`.
+    /// Confirms the code given to `mesh hosts accept`.
     case confirm(code: String)
     /// Creates a guest token; `proof` is the hash of `InvitationSecret.proof`.
     case inviteGuests(proof: [UInt8], names: [IdentityPattern], for: MonotonicTime.Duration)
     case cancelGuests(tokenID: [UInt8])
-    /// Signs a token of this manager for the other hosts. Answered by `guestToken`.
+    /// Signs the public record of one of this manager's guest tokens, for sharing with other hosts. The reply is `guestToken`.
     case shareGuestToken(tokenID: [UInt8], verifier: SigningPublicKey, addresses: [SharedGuestToken.Address])
-    /// A `GuestRequest` by any manager's `SharedGuestToken`. Answered by `certificate`.
+    /// Signs a certificate for a `GuestRequest` that uses any manager's `SharedGuestToken`. The reply is `certificate`.
     case certifyGuest(token: [UInt8], request: [UInt8])
 
     package func encoded() -> [UInt8] {
@@ -119,7 +122,7 @@ package enum HostOrder: Hashable, Sendable {
         static let certifyGuest: UInt64 = 58
     }
 
-    /// Nil where the message is something else, such as a certificate request.
+    /// Decodes a request. Returns nil if the message is of another kind, such as a certificate request.
     package init?(canonical bytes: [UInt8]) {
         guard let order = try? HostOrder(reading: bytes) else { return nil }
         self = order
@@ -194,14 +197,14 @@ package enum HostOrder: Hashable, Sendable {
 
 package enum HostReply: Hashable, Sendable {
     case done
-    /// - Parameter isLast: nobody else may use the same join token.
+    /// The host was admitted. `isLast` is true if no further host may use the same join token.
     case admitted(JoinAnswer, isLast: Bool = false)
-    /// A signed `TrustRequest`, for a host that has the root.
+    /// A signed `TrustRequest`, to be sent to a host that has a root key.
     case request([UInt8])
     case certificate([UInt8])
-    /// A `SharedGuestToken`.
+    /// An encoded `SharedGuestToken`.
     case guestToken([UInt8])
-    /// The problem and its remedy, separated by a semicolon.
+    /// The request was refused. The text gives the problem and its remedy, separated by a semicolon.
     case refused(String)
 
     package func encoded() -> [UInt8] {

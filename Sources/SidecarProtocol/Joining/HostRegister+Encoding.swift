@@ -1,5 +1,5 @@
-// The register as the issuer keeps it on its disk: `[1, [[name, key, [pattern…], joined, may operate, may manage]…]]`,
-// where the last two are left out if they are false. Its invitations are another file:
+// The on-disk format of the issuer's host register: `[1, [[name, key, [pattern…], joined, may operate, may manage]…]]`. The last
+// two fields are omitted if false. Invitations are stored in a separate file:
 // `[1, [[hash of the proof, [pattern…], end, places, [[name, key, joined, may operate, may manage]…], manages, bundle]…]]`.
 
 import Identity
@@ -29,9 +29,9 @@ extension HostRegister {
 
     // MARK: Invitations
 
-    /// Nil where there are none.
+    /// Returns the encoded invitations file, or nil if there are no invitations.
     ///
-    /// - Parameter boot: the kernel's id of the current boot.
+    /// - Parameter boot: the kernel's ID of the current boot.
     package func invitations(in boot: String, at now: Now) -> [UInt8]? {
         guard !invitations.isEmpty else { return nil }
         let items = invitations.sorted { $0.key.lexicographicallyPrecedes($1.key) }.map { proof, invitation in
@@ -53,7 +53,7 @@ extension HostRegister {
         return CBOR.array([.unsigned(1), .array(items)]).encoded()
     }
 
-    /// Takes over what an earlier issuer has left.
+    /// Loads the invitations that an earlier issuer process saved.
     package mutating func take(
         invitations bytes: [UInt8], in boot: String, at now: Now
     ) throws(CBORError) {
@@ -70,7 +70,7 @@ extension HostRegister {
                 invitation.bundle = bundle
             }
             for host in try fields.array(4, atMost: invitation.places) {
-                // A joining host is stored as a host without its names, which are the invitation's.
+                // A joined host is stored without its workload patterns, so insert the invitation's before decoding it.
                 var parts = try CBORFields(array: host, of: "host", atLeast: 3).elements
                 parts.insert(try fields.item(1), at: 2)
                 invitation.joined.append(try Host(.array(parts)))
@@ -98,7 +98,7 @@ extension HostRegister.Host {
 }
 
 extension CBORFields {
-    /// The names that a host may issue: no more than a certificate holds.
+    /// Decodes the workload patterns that a host may issue certificates for. Throws if there are more than fit in a certificate.
     func patterns(_ key: UInt64) throws(CBORError) -> [IdentityPattern] {
         try require(array(key).count <= Limits.certificateListMaximum, "names")
         return try texts(key, "names") {

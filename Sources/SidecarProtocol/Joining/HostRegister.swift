@@ -1,14 +1,14 @@
-// The hosts that a domain's root has let in, and the invitations by which more may come.
+// The hosts that a domain's root has admitted, and the invitations with which more may join.
 //
 // Theory of operation
 //
 //   invite ──▶ open ──admit──▶ used ──(the same key asks again: the same answer)
-//                │  ▲──(more hosts may come)  └──(another key) refused, with the names of those who have used it
-//                └── too late ──▶ refused
+//                │  ▲──(more hosts may join)  └──(another key) refused, with the names of the hosts that used it
+//                └── expired ──▶ refused
 //
-//   The issuer of each manager keeps this, on its disk before it answers: the next one knows
-//   which join tokens are open, and which were used. An invitation is known by a proof that only its token gives: the
-//   node, which talks to unauthenticated peers, can't make the issuer sign for a host that nobody invited.
+//   Each manager's issuer writes the register to disk before it responds, so that its next process knows which
+//   join tokens are open and which were used. An invitation is identified by a proof that can only be derived from
+//   its token. The node, which talks to unauthenticated peers, therefore can't make the issuer sign for an uninvited host.
 
 import Identity
 import Primitives
@@ -18,12 +18,12 @@ package struct HostRegister: Sendable {
         package var name: String
         /// The key of the host's issuer.
         package var key: SigningPublicKey
-        /// The workloads that it may run.
+        /// The patterns of the workloads that the host may run.
         package var names: [IdentityPattern]
         package var joined: WallTime
-        /// The host may have an operator's and a policy key: its invitation let it run everything.
+        /// Whether the host may have an operator key and a policy key, because its invitation allowed it to run all workloads.
         package var mayOperate = false
-        /// The host's root is admitted when it offers one.
+        /// Whether the host may become a manager, so that its root key is admitted when it offers one.
         package var mayManage = false
 
         package init(name: String, key: SigningPublicKey, names: [IdentityPattern], joined: WallTime) {
@@ -41,25 +41,27 @@ package struct HostRegister: Sendable {
         var places: Int
         var joined: [Host] = []
         var manages = false
-        /// The bundle whose hash is in the join token. Empty where an earlier release has made it.
+        /// The trust bundle whose hash is in the join token. Empty if an earlier release created the invitation.
         var bundle: [UInt8] = []
     }
 
     package private(set) var hosts: [Host]
-    /// Keyed by the hash of each invitation's proof.
+    /// The invitations, keyed by the hash of each one's proof.
     var invitations: [[UInt8]: Invitation] = [:]
 
     package init(hosts: [Host] = []) { self.hosts = hosts }
 
+    /// Creates an invitation.
+    ///
     /// - Parameters:
     ///   - proof: the hash of `InvitationSecret.proof`.
-    ///   - places: how many hosts may come by it.
+    ///   - places: the number of hosts that may join with it.
     package mutating func invite(
         _ proof: [UInt8], toRun names: [IdentityPattern], places: Int = 1,
         for duration: MonotonicTime.Duration,
         manages: Bool = false, bundle: [UInt8] = [], at now: MonotonicTime
     ) throws(JoinRefusal) {
-        // Expired invitations stay for a while, so that a late host learns the reason.
+        // Expired invitations are retained for a while, so that a late host is told why it is refused.
         invitations = invitations.filter { now < $0.value.until + Limits.invitationMemory }
         if invitations.count >= Limits.invitationsMaximum,
             let oldest = invitations.filter({ $0.value.until <= now }).min(by: {
@@ -74,15 +76,15 @@ package struct HostRegister: Sendable {
             places: min(max(places, 1), Limits.invitationHostsMaximum), manages: manages, bundle: bundle)
     }
 
-    /// Lets a host in.
+    /// Admits a joining host.
     ///
     /// - Parameters:
-    ///   - proof: as the node learned it from the joining host.
+    ///   - proof: the invitation's proof, as supplied by the node.
     ///   - own: the name of this host.
-    ///   - others: the names of hosts that other managers have let in.
-    ///   - managers: the key ids of the managers' issuers.
-    ///   - former: the host as its expired certificate has it. It keeps its name, and its rights unless the invitation names any.
-    /// - Returns: what its issuer's certificate is to say.
+    ///   - others: the names of hosts that other managers have admitted.
+    ///   - managers: the key IDs of the managers' issuers.
+    ///   - former: the host as described by its expired certificate. It keeps its name, and its rights unless the invitation lists any.
+    /// - Returns: the host's entry, from which its issuer certificate is built.
     package mutating func admit(
         _ request: TrustRequest, by proof: [UInt8], besides own: String, and others: [String] = [],
         managers: [[UInt8]] = [], renewing former: Host? = nil, at now: Now
@@ -90,7 +92,7 @@ package struct HostRegister: Sendable {
         let hash = SHA256.hash(proof)
         guard let invitation = invitations[hash] else { throw .unknown }
         if let host = invitation.joined.first(where: { $0.key == request.issuerKey }) {
-            // Where the power failed between the two files, only its invitation knows it.
+            // Restore the host's entry if it is missing, as it can be after a power failure between writing the two files.
             if !hosts.contains(where: { $0.key == host.key }) { hosts.append(host) }
             return host
         }
@@ -117,7 +119,7 @@ package struct HostRegister: Sendable {
         return host
     }
 
-    /// The host whose issuer asks for its next certificate: one that was let in, and not removed since.
+    /// Returns the registered host whose issuer requests a new certificate. Throws if it was never admitted or has been removed.
     package func host(of request: TrustRequest) throws(JoinRefusal) -> Host {
         guard let host = hosts.first(where: { $0.key == request.issuerKey }) else {
             throw .unregistered(request.host)
@@ -125,7 +127,7 @@ package struct HostRegister: Sendable {
         return host
     }
 
-    /// The bundle that a joining host expects. The domain's may have changed since the join token was made.
+    /// Returns the trust bundle that a joining host expects. The domain's bundle may have changed since the join token was created.
     package func bundle(of proof: [UInt8]) -> TrustBundle? {
         invitations[SHA256.hash(proof)].flatMap { try? TrustBundle(canonical: $0.bundle) }
     }
@@ -137,14 +139,14 @@ package struct HostRegister: Sendable {
         invitations[SHA256.hash(proof)].map { $0.joined.count >= $0.places } ?? true
     }
 
-    /// Invalidates all join tokens made so far.
+    /// Invalidates all existing join tokens.
     package mutating func endInvitations(at now: MonotonicTime) {
         for (proof, invitation) in invitations where now < invitation.until {
             invitations[proof]?.until = now
         }
     }
 
-    /// The host that asks for a certificate by which it may operate the domain.
+    /// Returns the host that requests a certificate for operating the domain. Throws unless it is registered and entitled to one.
     package func host(of request: PolicyKeyRequest) throws(JoinRefusal) -> Host {
         guard let host = hosts.first(where: { $0.key == request.host }) else { throw .unregistered("?") }
         guard host.mayOperate, request.kind == .placement || request.kind == .policy else {
@@ -153,7 +155,7 @@ package struct HostRegister: Sendable {
         return host
     }
 
-    /// Makes a manager of a host that may run everything anyway.
+    /// Marks a host as a manager. Throws unless the host may already run all workloads.
     package mutating func promote(_ name: String) throws(JoinRefusal) {
         guard let index = hosts.firstIndex(where: { $0.name == name }) else { throw .unregistered(name) }
         guard hosts[index].names.contains(.everything) else { throw .mayNotOperate(name) }
@@ -163,7 +165,7 @@ package struct HostRegister: Sendable {
 
     /// Removes a host, and invalidates the join token that it used.
     ///
-    /// - Returns: false where there is no such host.
+    /// - Returns: false if there is no such host.
     package mutating func remove(_ name: String) -> Bool {
         let count = hosts.count
         hosts.removeAll { $0.name == name }
@@ -171,7 +173,7 @@ package struct HostRegister: Sendable {
         return hosts.count < count
     }
 
-    /// `web`, `web-2`, …: fresh machines often have one name.
+    /// Returns an unused host name, such as `web` or `web-2`, because newly installed machines often share a name.
     private static func freeName(_ wanted: String, besides others: [String]) -> String {
         let taken = Set(others)
         if !taken.contains(wanted) { return wanted }
@@ -187,7 +189,8 @@ package struct HostRegister: Sendable {
 }
 
 extension HostRegister.Host {
-    /// The host that asks for a renewal. Its certificate has expired, and still proves which name and rights its key was given.
+    /// Creates the entry of a host that requests a renewal. Its certificate has expired, but still proves which name and rights
+    /// its key was given.
     package init(renewing bytes: [UInt8], _ request: TrustRequest, _ bundle: TrustBundle, isRevoked: Bool)
         throws(JoinRefusal)
     {
@@ -198,7 +201,7 @@ extension HostRegister.Host {
         self.init(name: name, key: former.signingKey, names: former.names, joined: former.notBefore)
     }
 
-    /// The certificate for the host's issuer.
+    /// Returns a certificate for the host's issuer, signed by `root`.
     package func certificate(
         of domain: String, by root: SigningKeyPair, at now: WallTime,
         for life: MonotonicTime.Duration = Limits.issuerLifetime, serial: UInt64
@@ -208,7 +211,7 @@ extension HostRegister.Host {
             notBefore: now - Limits.certificateBackdating, notAfter: now + life,
             serial: serial)
         contents.names = names
-        // Each host takes part in deciding who runs what, whatever it may run itself.
+        // Also allow mesh's own workloads, because every host takes part in scheduling, whichever workloads it may run.
         if names.count < Limits.certificateListMaximum, !names.contains(.meshOwn) {
             contents.names.append(.meshOwn)
         }
@@ -216,7 +219,7 @@ extension HostRegister.Host {
     }
 }
 
-/// Why a host isn't let in, and what to do.
+/// The reason why a host or guest isn't admitted. The description includes the remedy.
 package enum JoinRefusal: Error, Equatable, Sendable, CustomStringConvertible {
     case unknown
     case used(by: String)
@@ -307,7 +310,7 @@ package enum JoinRefusal: Error, Equatable, Sendable, CustomStringConvertible {
         return seconds >= 120 ? "\((seconds + 30) / 60) minutes" : "\(seconds) seconds"
     }
 
-    /// Refuses a clock skew at which one host's certificates wouldn't be valid to the other.
+    /// Returns a refusal if the clocks differ so much that one host's certificates wouldn't be valid on the other; otherwise nil.
     package static func ofClock(_ theirs: WallTime, at now: WallTime) -> JoinRefusal? {
         let ahead = theirs.milliseconds - now.milliseconds
         return ahead.magnitude > Limits.peerClockSkew.milliseconds ? .otherClock(milliseconds: ahead) : nil
@@ -315,10 +318,10 @@ package enum JoinRefusal: Error, Equatable, Sendable, CustomStringConvertible {
 }
 
 extension Limits {
-    /// Open invitations, and expired ones that are still remembered.
+    /// The maximum number of stored invitations, including expired ones.
     package static let invitationsMaximum = 64
-    /// How long after its end a join token is still reported as used or expired.
+    /// How long after its expiry a join token is still reported as used or expired, instead of unknown.
     package static let invitationMemory = MonotonicTime.Duration.seconds(3600)
-    /// Hosts that may join by one token.
+    /// The maximum number of hosts that may join with one token.
     package static let invitationHostsMaximum = 64
 }

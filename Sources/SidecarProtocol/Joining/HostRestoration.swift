@@ -1,5 +1,6 @@
-// A host was made again from its backup, at this time. The restored host says so in the domain's store, and its original, should
-// that ever start again, stands down. The host's issuer signs it, so that no other host can say it.
+// A signed record that a host was restored from its backup at a given time. The restored host publishes it in the domain's store,
+// so that the original machine stops acting as that host if it ever starts again. The host's issuer signs it, so no other host
+// can forge it.
 
 import Identity
 import Primitives
@@ -15,7 +16,7 @@ package struct HostRestoration: Hashable, Sendable {
         encoded = SignedBytes(body: body, context: .hostRestoration, signedBy: issuer).encoded()
     }
 
-    /// Nil unless this issuer has signed it.
+    /// Decodes a record, or returns nil unless `issuer` has signed it.
     package init?(canonical bytes: [UInt8], of issuer: SigningPublicKey) {
         guard bytes.count <= HostRestoration.bytesMaximum, let signed = try? SignedBytes(canonical: bytes),
             signed.isValid(context: .hostRestoration, signedBy: issuer),
@@ -27,13 +28,13 @@ package struct HostRestoration: Hashable, Sendable {
 
     package static let bytesMaximum = 256
 
-    /// The key in the domain's store.
+    /// Returns the key of a host's restoration record in the domain's store.
     package static func key(of host: String) -> String { "restored:\(host)" }
 }
 
 extension MeshPaths {
-    /// The restoration by which this machine became its host.
+    /// The file with the record of the restoration that made this machine the host.
     package var restoredFile: String { state + "/restored" }
-    /// A later restoration, on another machine.
+    /// The file with the record of a later restoration of this host on another machine.
     package var replacedFile: String { state + "/replaced" }
 }

@@ -1,12 +1,12 @@
 import Identity
 import Primitives
 
-/// 128 random bits, and the keys derived from them. The bits themselves never go over a wire.
+/// The secret of a join or guest token: 128 random bits, from which keys are derived. The bits themselves are never transmitted.
 package struct InvitationSecret: Hashable, Sendable {
     package static let byteCount = 16
     package let bytes: [UInt8]
 
-    /// Nil unless `bytes` are 16.
+    /// Creates a secret, or returns nil unless there are exactly 16 bytes.
     package init?(_ bytes: [UInt8]) {
         guard bytes.count == InvitationSecret.byteCount else { return nil }
         self.bytes = bytes
@@ -14,22 +14,23 @@ package struct InvitationSecret: Hashable, Sendable {
 
     /// The pre-shared key of the handshake.
     package var presharedKey: SecretBytes { SecretBytes(copying: derived("mesh/1 key of an invitation")) }
-    /// The key of the first flight's tag.
+    /// The key that authenticates the tag in the first handshake message.
     package var tagKey: [UInt8] { derived("mesh/1 preamble of an invitation") }
-    /// An opaque name for this invitation, sent in the first flight's domain field.
+    /// An opaque ID for this invitation, sent in the domain field of the first handshake message.
     package var place: TrustDomainID { TrustDomainID(derived("mesh/1 place of an invitation"))! }
-    /// Tells the issuer, which never sees the secret, whom the node speaks for.
+    /// The value with which the node proves to the issuer, which never sees the secret, which invitation a joining host holds.
     package var proof: [UInt8] { derived("mesh/1 proof of an invitation") }
 
     /// The public ID of a guest token with this secret.
     package var tokenID: [UInt8] { GuestRegister.Token.id(ofProofHash: SHA256.hash(proof)) }
 
-    /// Signs a guest's requests. The public key is the token's verifier.
+    /// The key pair that signs a guest's requests. Hosts hold its public key as the token's verifier.
     package var guestKey: SigningKeyPair {
         SigningKeyPair(seed: SecretBytes(copying: derived("mesh/1 signing key of an invitation")))
     }
 
-    /// The secret of a guest's join session. Every host can derive it, and it opens only the session.
+    /// Derives the secret of a guest's join session from the token's public key. Every host can derive it, and it grants access
+    /// only to the session.
     package init(sessionOf verifier: SigningPublicKey) {
         let hash: [UInt8] = BLAKE2b.hash(Array("mesh/1 session of a guest token".utf8), key: verifier.bytes)
         bytes = Array(hash.prefix(InvitationSecret.byteCount))

@@ -1,30 +1,32 @@
-// The gate between the workload's TAP and libslirp.
+// The packet filter (gate) between the workload's TAP device and libslirp.
 //
 // Theory of operation
 //
-//   Every frame from the TAP passes `receive`, and libslirp sees only those that the gate hands on: it
-//   would dial whatever a frame names, loopback and the host's own network included. A frame for a virtual
-//   address asks the sidecar first: a connection's first segment is held until the answer, then let in
-//   behind an entry that makes libslirp connect to our own unix socket (`forward`), or refused by a reset
-//   that the gate writes itself. Where the sidecar has said beforehand that it serves an address, nothing is
-//   asked. Datagrams to virtual addresses never reach libslirp, which knows no such
-//   forwarding: they travel to the sidecar and back as messages. ARP and pings are answered here.
-//   Everything else is egress: only what the allow-list names goes to libslirp. Where that names networks,
-//   the shell is asked whether an address is the host's own (`scope`).
+//   Every frame from the TAP goes through `receive`, and libslirp sees only the frames that the gate forwards,
+//   because libslirp would connect to any address, including loopback and the host's own network.
 //
-//   Every frame that libslirp writes passes `passes`, which counts bytes and holds back what a revoked
-//   flow or an outsider's datagram would deliver.
+//   A connection to a virtual address needs the sidecar's decision, unless the sidecar has approved the address
+//   in advance. Its SYN is held until the answer arrives. It is then either admitted, with a forwarding entry that
+//   makes libslirp connect to our own Unix socket (`forward`), or refused with a reset that the gate builds.
+//   Datagrams to virtual addresses never reach libslirp, which can't forward them in this way; they travel to the
+//   sidecar and back as messages. The gate answers ARP and pings itself.
 //
-//   The gate is pure: it holds what is open and what waits, and tells its shell what to do. The shell
-//   reports the sockets that libslirp opens and closes (`registered`, `unregistered`), which is how the
-//   gate knows when a flow has ended, and keeps their count below the process's descriptors: libslirp
-//   ends its process where it finds none.
+//   All other traffic is egress, and reaches libslirp only if it matches the allow-list. For entries that name
+//   networks, the I/O shell is asked whether an address belongs to the host itself (`scope`).
+//
+//   Every frame from libslirp goes through `passes`, which counts bytes and drops the data of revoked flows and
+//   unsolicited datagrams.
+//
+//   The gate does no I/O: it tracks open and pending flows, and returns effects to its shell. The shell reports
+//   each socket that libslirp opens or closes (`registered`, `unregistered`). The gate uses this to detect closed
+//   flows, and to keep the socket count below the descriptor limit, because libslirp exits if it runs out.
 
 import Identity
 import Primitives
 import Workloads
 
-/// A flow of the workload: its address is known, so that three parts name it.
+/// Identifies a flow of the workload by protocol, source port and destination. The source address is omitted, because it is
+/// always the workload's.
 package struct StackFlow: Hashable, Sendable {
     package let flowProtocol: FlowProtocol
     package let sourcePort: UInt16
@@ -51,13 +53,14 @@ package struct StackGate: Sendable {
     package struct Configuration: Sendable {
         /// The workload's own virtual address.
         package var own: IPv4Address
-        /// The TAP's address inside the workload's network namespace.
+        /// The MAC address of the TAP device in the workload's network namespace.
         package var hardware: HardwareAddress
-        /// `slirp`: virtual addresses are reached through the stack. `veth`: only egress is.
+        /// The workload's datapath. With `slirp`, the stack carries traffic to virtual addresses as well as egress; with `veth`,
+        /// only egress.
         package var datapath: WorkloadConfiguration.Datapath
-        /// Sockets that libslirp may hold.
+        /// The maximum number of sockets that libslirp may have open.
         package var flowsMaximum: Int
-        /// Where the host finds an address: it changes with the host's devices.
+        /// Returns an address's scope relative to the host. The result can change when the host's network interfaces do.
         package var scope: @Sendable (IPv4Address) -> AddressScope
 
         package init(
@@ -74,17 +77,18 @@ package struct StackGate: Sendable {
     }
 
     package enum Effect: Equatable, Sendable {
-        /// The frame just received goes to libslirp. A socket that opens meanwhile is of this flow.
+        /// Pass the frame just received to libslirp. A socket that libslirp opens while handling it belongs to this flow.
         case input(StackFlow)
-        /// The same, and if no socket opens the flow has `failed`.
+        /// Like `input`, for a flow's first frame. If libslirp opens no socket, the shell must call `failed`.
         case open(StackFlow)
-        /// This frame goes to libslirp as if the workload had sent it.
+        /// Pass this frame to libslirp as if the workload had sent it.
         case inject([UInt8], StackFlow?)
-        /// libslirp must know that connections to this virtual address go to our unix socket.
+        /// Configure libslirp to forward connections to this virtual address to our Unix socket.
         case forward(IPv4Endpoint)
-        /// The connection's socket has all of the workload's bytes, and needn't be reset if this process dies.
+        /// Let the connection's socket close gracefully instead of resetting if this process dies, because all of the workload's
+        /// bytes have been written to it.
         case closeInOrder(StackFlow)
-        /// This frame goes to the workload.
+        /// Send this frame to the workload.
         case transmit([UInt8])
         case report(StackReport)
         /// Process the sidecar's pending commands, and submit the frame again.
@@ -95,43 +99,45 @@ package struct StackGate: Sendable {
     let meshRange: MeshRange
     var writer: FrameWriter
     package internal(set) var counters = StackCounters()
-    /// Counters that the sidecar was told of, and when.
+    /// The counters last reported to the sidecar, and the time of that report.
     private var countersReported = (counters: StackCounters(), at: MonotonicTime(nanoseconds: 0))
     private var tickedAt = MonotonicTime(nanoseconds: 0)
-    /// Sockets that libslirp holds.
+    /// The number of sockets that libslirp has open.
     package private(set) var socketCount = 0
 
     // Connections to virtual addresses.
     var held: [StackFlow: HeldSegment] = [:]
     var questions: [StackQuestionID: StackFlow] = [:]
     var nextQuestion: UInt64 = 1
-    /// Let in, and not yet through their handshake with libslirp.
+    /// The connections that were admitted and haven't finished their handshake with libslirp.
     var openings: [StackFlow: Opening] = [:]
-    /// Connections that libslirp has connected to our socket.
+    /// The connections to virtual addresses that libslirp has forwarded to our Unix socket.
     var connections: [StackFlow: Connection] = [:]
     var forwards: Set<IPv4Endpoint> = []
-    /// Where connections are let in unasked; outside the mesh, the name servers for which the sidecar answers.
+    /// The virtual endpoints whose connections are admitted without asking the sidecar, and the external DNS servers whose
+    /// queries the sidecar answers.
     var served: Set<IPv4Endpoint> = []
-    /// Connections of either kind that have ended, and that libslirp may still hold.
+    /// The mesh and egress connections that have finished, and that libslirp may not have freed yet.
     var finished: [StackFlow] = []
     var fragments = FragmentAssembler()
 
-    // Connections of either kind that are ending.
+    // The mesh and egress connections that are closing.
     var closings: [StackFlow: ConnectionClosing] = [:]
-    /// The connections whose FIN or reset waits for the bytes before it.
+    /// The connections whose FIN or reset is withheld until the data before it has been delivered.
     package internal(set) var flowsUnderReview: Set<StackFlow> = []
-    /// Whether the sidecar announces ends and understands reports of them. One of release 0.3.0 or earlier doesn't.
+    /// Whether the sidecar confirms FINs and understands reports of how connections closed. A sidecar of release 0.3.0 or earlier
+    /// doesn't.
     package var exchangesEnds = false
 
-    // Egress.
+    // Whether the sidecar's pending commands have been read for the current frame. The egress state follows.
     var hasHeard = false
     var allowances: [StackAllowance: StackAllowance.Term] = [:]
     var ranges: [EgressRange: StackAllowance.Term] = [:]
     var egress: [StackFlow: EgressFlow] = [:]
     var associationCount = 0
-    /// The ports of a host that each port of the workload has sent datagrams to.
+    /// The destination ports that the workload has sent datagrams to, per source port and destination host.
     var asked: [StackFlow: [UInt16]] = [:]
-    /// Reports of what libslirp's frames opened; they go out with the next tick.
+    /// Reports of flows that were opened by frames from libslirp. They are sent at the next `tick`.
     var lateReports: [StackReport] = []
     var eviction = AssociationEviction()
     var refusals = EgressRefusals()
@@ -142,23 +148,23 @@ package struct StackGate: Sendable {
         writer = FrameWriter(workload: configuration.hardware, range: meshRange)
     }
 
-    /// The frame that libslirp must get first: it learns the workload's addresses from it.
+    /// The gratuitous ARP frame that must be passed to libslirp first, so that it learns the workload's IP and MAC addresses.
     package var announcement: [UInt8] { writer.announcement(of: configuration.own) }
 
-    /// Whether a connection was let in that has no socket yet.
+    /// Whether any admitted connection has no libslirp socket yet.
     package var hasOpenings: Bool { !openings.isEmpty }
 
-    /// Whether libslirp may open one more socket, those that it may yet open for let-in connections
-    /// counted.
+    /// Whether libslirp may open another socket. Held and admitted connections count toward the limit, because they may still need one.
     var hasRoom: Bool {
         socketCount + openings.count + held.count < configuration.flowsMaximum
     }
 
     // MARK: From the workload
 
-    /// - Parameter hasHeard: false for a frame that is new; true when it is handed in again, after
-    ///   `hearSidecar`: the sidecar may have sent its permission before the workload sent the frame, but
-    ///   they come by different roads.
+    /// Filters a frame from the workload.
+    ///
+    /// - Parameter hasHeard: false for a new frame, and true if the frame is resubmitted after `hearSidecar`. Permissions and
+    ///   frames arrive on different descriptors, so a permission sent before the frame may not have been read yet.
     package mutating func receive(
         _ frame: RawSpan, at now: MonotonicTime, hasHeard: Bool, effects: inout [Effect]
     ) {
@@ -203,14 +209,15 @@ package struct StackGate: Sendable {
     private mutating func receive(
         _ packet: IPv4Packet, in frame: RawSpan, at now: MonotonicTime, effects: inout [Effect]
     ) {
-        // Relayed multicast has the address of its sender in the local network.
+        // Drop frames with a spoofed source. Multicast is exempt, because a relayed datagram carries the address of its sender on
+        // the local network.
         guard packet.hardwareSource == configuration.hardware,
             packet.source == configuration.own || packet.destination.number >= 0xE000_0000
         else {
             counters.spoofed &+= 1
             return
         }
-        // Multicast and broadcast have another hardware address, or a destination in 224/3.
+        // Drop multicast and broadcast, which have a different destination MAC address or a destination in 224.0.0.0/3.
         guard packet.hardwareDestination == meshRange.gatewayHardware, packet.timeToLive > 0,
             packet.destination.number < 0xE000_0000
         else {
@@ -262,7 +269,7 @@ package struct StackGate: Sendable {
         }
     }
 
-    /// Refuses anything but TCP.
+    /// Refuses a non-TCP packet by sending an ICMP "destination unreachable" error.
     mutating func prohibit(
         _ packet: IPv4Packet, in frame: RawSpan, _ code: FrameWriter.UnreachableCode,
         effects: inout [Effect]
@@ -283,10 +290,10 @@ package struct StackGate: Sendable {
             source: IPv4Endpoint(configuration.own, flow.sourcePort), destination: flow.destination)
     }
 
-    // MARK: From libslirp's sockets
+    // MARK: libslirp socket events
 
-    /// libslirp has opened a socket while it was given the frame of `flow`. Returns the question that let
-    /// a connection in, where `flow` is one to a virtual address: its other end is to be accepted now.
+    /// Records that libslirp opened a socket while handling a frame of `flow`. For a connection to a virtual address, returns the
+    /// ID under which it was admitted; the caller must then accept the socket's other end.
     package mutating func registered(
         _ flow: StackFlow?, at now: MonotonicTime, effects: inout [Effect]
     ) -> StackQuestionID? {
@@ -297,17 +304,17 @@ package struct StackGate: Sendable {
             connections[flow] = Connection(id: opening.id, numbers: opening.numbers)
             return opening.id
         }
-        // libslirp has just closed an old connection of the same addresses, and begins the next.
+        // Reopen the egress flow if libslirp has just closed an old connection with the same addresses and is starting the next one.
         if egress[flow] == nil { open(flow, at: now, effects: &effects) }
         return nil
     }
 
-    /// libslirp closes a socket; `flow` is what `registered` was told of it.
+    /// Records that libslirp is closing a socket. `flow` is the value that was passed to `registered` for that socket.
     package mutating func unregistered(
         _ flow: StackFlow?, at now: MonotonicTime, effects: inout [Effect]
     ) {
         socketCount = max(0, socketCount - 1)
-        // A UDP socket serves every destination of its port: its flows end by being idle.
+        // Ignore UDP sockets: each serves all destinations of its source port, and UDP flows close by idle timeout.
         guard let flow, flow.flowProtocol == .tcp else { return }
         let end: EgressReport.End = exchangesEnds ? outcome(of: flow) : .finished
         if let connection = connections.removeValue(forKey: flow), end == .reset {
@@ -318,14 +325,14 @@ package struct StackGate: Sendable {
         endEgress(flow, end, at: now, effects: &effects)
     }
 
-    /// libslirp was given the first segment of `flow` and opened no socket for it.
+    /// Closes a flow for which libslirp received the first segment but opened no socket.
     package mutating func failed(_ flow: StackFlow, at now: MonotonicTime, effects: inout [Effect]) {
         endEgress(flow, .finished, at: now, effects: &effects)
     }
 
-    // MARK: Time
+    // MARK: Timers
 
-    /// The earliest moment at which `tick` has something to do; nil: nothing waits.
+    /// The time at which `tick` must next be called, or nil if nothing is pending.
     package var nextDeadline: MonotonicTime? {
         let isTimed =
             !held.isEmpty || !openings.isEmpty || associationCount > 0 || !refusals.isEmpty

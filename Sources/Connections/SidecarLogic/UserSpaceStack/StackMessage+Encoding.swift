@@ -232,10 +232,10 @@ extension [UInt8] {
         append16(endpoint.port)
     }
 
-    /// The last moment of the clock, 585 years after the host's start, stands for "no end".
+    /// Appends an expiry time. "No expiry" is encoded as the clock's maximum value, 585 years after boot.
     fileprivate mutating func append(_ until: MonotonicTime?) { append64(until?.nanoseconds ?? .max) }
 
-    /// Kind, address and length, then the ports.
+    /// Appends an egress range: its kind, network address and prefix length, followed by the first and last port.
     fileprivate mutating func append(_ range: EgressRange) {
         let network: (address: UInt32, length: UInt8)
         switch range.addresses {
@@ -311,7 +311,7 @@ private struct StackReader {
         }
     }
 
-    /// The rest of the message.
+    /// Reads the rest of the message as a datagram's payload.
     mutating func data() throws(StackMessageError) -> [UInt8] {
         defer { offset = bytes.endIndex }
         guard bytes.endIndex - offset <= Limits.datagramBytesMaximum else { throw flaw }

@@ -1,109 +1,111 @@
-// Messages between sidecar and user-space stack, over the SOCK_SEQPACKET socket that the stack finds as descriptor 3.
-// One message a packet.
+// Messages between the sidecar and the user-space stack, over the SOCK_SEQPACKET socket that the stack inherits as descriptor 3.
+// Each packet holds one message.
 //
 // Theory of operation
 //
-//   A message is a version byte, a kind byte and fields of fixed width in network order; a datagram's data
-//   fill the rest. Both ends are one executable, but it may be replaced on disk between the start of a
-//   sidecar and the start of its stack: another version is refused and said so. The stack reads hostile
-//   frames, so the sidecar takes from it no more than these reports, and none of the commands.
+//   A message consists of a version byte, a kind byte and fixed-width fields in network byte order; a datagram's
+//   payload fills the rest. Both ends run the same executable, but it may be replaced on disk between the start
+//   of a sidecar and the start of its stack, so a different version is rejected with an error. The stack parses
+//   hostile frames, so the sidecar accepts only reports from it, and no commands.
 
 import Primitives
 import Workloads
 
-/// Numbers the connections that the stack asks about; never used twice by one process.
+/// Identifies a connection for which the stack requests the sidecar's decision. A stack process never reuses an ID.
 package struct StackQuestionID: Hashable, Sendable {
     package let number: UInt64
     package init(number: UInt64) { self.number = number }
 }
 
-/// From the stack to the sidecar.
+/// A message from the user-space stack to the sidecar.
 package enum StackReport: Hashable, Sendable {
-    /// The sandbox is closed; frames are read from now on.
+    /// The stack has entered its sandbox and has started to read frames.
     case ready
-    /// The workload opens a connection to a virtual address. It is held until the answer.
+    /// The workload is opening a connection to a virtual address. The stack holds the SYN until the sidecar answers.
     case question(StackQuestionID, FourTuple)
-    /// The connection is open; its descriptor is beside the message.
+    /// The connection is open. Its socket descriptor is attached to the message.
     case flow(StackQuestionID, FourTuple)
     /// The workload sent a datagram to a virtual address.
     case datagram(FourTuple, [UInt8])
     case egress(EgressReport)
     case counters(StackCounters)
-    /// All that the workload had sent when `settle` came has been taken, and told.
+    /// The reply to `settle`: everything that the workload had sent by then has been processed and reported.
     case settled
-    /// Replaces `settled` after `exchangeEnds`, and says what hasn't been delivered yet.
+    /// The reply to `settle` after `exchangeEnds`, instead of `settled`: the connections and bytes that haven't been delivered yet.
     case backlog(connections: UInt32, bytes: UInt32)
-    /// The workload's FIN follows the bytes in this connection's socket, or the connection was reset. Only after `exchangeEnds`.
+    /// The workload closed the connection: with a FIN after the bytes in its socket if `isClean`, and otherwise with a reset.
+    /// Sent only after `exchangeEnds`.
     case ended(StackQuestionID, isClean: Bool)
 }
 
-/// From the sidecar to the stack.
+/// A message from the sidecar to the user-space stack.
 package enum StackCommand: Hashable, Sendable {
     case answer(StackQuestionID, StackAnswer)
-    /// Connections to this virtual address are let in unasked, until `withdraw`.
+    /// Admit connections to this virtual address without asking the sidecar, until `withdraw`.
     case serve(IPv4Endpoint)
     case withdraw(IPv4Endpoint)
-    /// A datagram to the workload; the source is a virtual address.
+    /// Deliver a datagram to the workload. The source is a virtual address.
     case datagram(FourTuple, [UInt8])
-    /// The datagram that the workload sent (source first) found nobody: "port unreachable".
+    /// Send the workload an ICMP "port unreachable" error, because its datagram had no receiver. The tuple's source is the workload.
     case unreachable(FourTuple)
-    /// Reset both ends of this connection immediately. The virtual address comes first, as in the next two commands.
+    /// Reset both ends of this connection immediately. The tuple's source is the virtual address, as in the next two commands.
     case reset(FourTuple)
-    /// Reset the connection after the bytes in its socket.
+    /// Reset the connection after the bytes in its socket have been delivered.
     case resetAfterData(FourTuple)
-    /// The end of the connection's socket is a FIN.
+    /// The peer has closed its direction normally, so pass the socket's end of file to the workload as a FIN.
     case finish(FourTuple)
-    /// This sidecar sends `finish`, and understands `backlog`, `ended` and all ends of egress. One of release 0.3.0 doesn't.
+    /// Announces that this sidecar sends `finish`, and understands `backlog`, `ended` and all egress close reasons. A sidecar of
+    /// release 0.3.0 doesn't.
     case exchangeEnds
     /// Reset the exited workload's connections that lead out of the mesh.
     case abandon
-    /// Flows to this endpoint may be opened until then; nil: as long as nothing revokes it, which also
-    /// says that the configuration lists the address itself, so that it may be one of the host's own.
+    /// Allow new flows to this endpoint until the given time, or until revoked if it is nil. Nil also means that the
+    /// configuration lists the address literally, so it may be one of the host's own.
     case allow(IPv4Endpoint, FlowProtocol, until: MonotonicTime?)
-    /// No new flows to this endpoint, and those that are open end now.
+    /// Refuse new flows to this endpoint, and close its open flows immediately.
     case revoke(IPv4Endpoint, FlowProtocol)
-    /// The same for more than one address or port, by TCP and UDP.
+    /// Like `allow` and `revoke`, for a range of addresses or ports, over both TCP and UDP.
     case allowRange(EgressRange, until: MonotonicTime?)
     case revokeRange(EgressRange)
-    /// The workload has ended: say `settled`.
+    /// The workload has exited. Process its remaining frames, and reply with `settled`.
     case settle
-    /// An earlier process carried this connection (the workload's end comes first), which is to be reset.
+    /// Reset this connection, which a previous stack process carried. The tuple's source is the workload.
     case disown(FourTuple)
 }
 
 package enum StackAnswer: UInt8, Hashable, Sendable, CaseIterable {
     case open = 1
     case refuse = 2
-    /// The callee is being reached: another answer follows.
+    /// Keep holding the connection while the sidecar connects to the callee. Another answer follows.
     case wait = 3
 }
 
-/// A flow, or an attempt at one, that leads out of the mesh.
+/// A report about a flow, or a refused attempt, to a destination outside the mesh.
 package struct EgressReport: Hashable, Sendable {
     package enum Event: Hashable, Sendable {
         case opened
-        /// `attempts` alike since the last report of this kind.
+        /// The flow was refused. `attempts` counts the identical attempts since the last such report.
         case refused(Refusal, attempts: UInt32)
         case closed(End, sent: UInt64, received: UInt64, milliseconds: UInt64)
     }
 
     package enum Refusal: UInt8, Hashable, Sendable, CaseIterable {
-        /// Not on the allow-list.
+        /// The destination isn't on the allow-list.
         case notAllowed = 1
-        /// An address that no allow-list opens.
+        /// The destination is an address that no allow-list entry can permit.
         case forbidden = 2
-        /// No room for another flow.
+        /// The limit on open flows has been reached.
         case limit = 3
     }
 
     package enum End: UInt8, Hashable, Sendable, CaseIterable {
         case finished = 1
-        /// The permission was taken back.
+        /// The flow's permission was revoked.
         case revoked = 2
         case idle = 3
-        /// The workload or the host outside reset the connection.
+        /// The workload or the external host reset the connection.
         case reset = 4
-        /// The sidecar gave up the last bytes of its exited workload.
+        /// The workload exited, and the sidecar stopped waiting for its remaining bytes to be delivered.
         case abandoned = 5
     }
 
@@ -118,19 +120,19 @@ package struct EgressReport: Hashable, Sendable {
     }
 }
 
-/// Frames from the workload since the stack's start, by what became of them.
+/// Counts of the frames received from the workload since the stack started, by outcome.
 package struct StackCounters: Hashable, Sendable {
     package var frames: UInt64 = 0
-    /// Too short, wrong lengths or checksums, IPv4 options.
+    /// The number of frames that were too short, had wrong lengths or checksums, or had IPv4 options.
     package var malformed: UInt64 = 0
-    /// Frames whose source address isn't the workload's.
+    /// The number of frames whose source address wasn't the workload's.
     package var spoofed: UInt64 = 0
-    /// Fragments of anything but the workload's own datagrams.
+    /// The number of dropped IPv4 fragments: those that weren't part of the workload's own UDP datagrams.
     package var fragments: UInt64 = 0
-    /// IPv6 and other types of frame, multicast and broadcast.
+    /// The number of unsupported frames: IPv6, other EtherTypes, multicast and broadcast.
     package var unserved: UInt64 = 0
     package var refused: UInt64 = 0
-    /// Refused attempts of which no report told.
+    /// The number of refused attempts that weren't included in any report.
     package var unreported: UInt64 = 0
 
     package init() {}

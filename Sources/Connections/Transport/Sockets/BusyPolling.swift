@@ -1,40 +1,44 @@
 import Primitives
 
-/// Decides when the event loop polls for a moment before it sleeps.
+/// Decides when the event loop busy-polls briefly before it sleeps.
 ///
-/// Waking an idle processor can take as long as passing a small message on. While two programs exchange such messages in
-/// lockstep, a sidecar waits for its program and for its peer in turns. It polls for the side whose last four answers came quickly.
-/// Bulk, many busy connections and a processor that others need all end the polling.
+/// Waking an idle processor can take as long as forwarding a small message. While two programs exchange such messages in
+/// lockstep, a sidecar alternately waits for its program and for its peer. It polls for a side whose last four replies came
+/// quickly. Polling stops for bulk transfers, for several busy connections, and when other programs need the processor.
 package struct BusyPolling {
     package static let duration = MonotonicTime.Duration(nanoseconds: 120_000)
     private static let smallBytes = 4 << 10
-    /// A poll that lasts this long has yielded its processor to a busy program. A sleeper would have been woken at once.
+    /// The poll duration that counts as a stall: the processor was yielded to a busy program, whereas a sleeping thread would
+    /// have been woken immediately.
     private static let stall = MonotonicTime.Duration.milliseconds(1)
     private static let pauseMaximum = MonotonicTime.Duration.seconds(5)
-    /// A quiet host has rare stalls too. Each quick poll pays for them with a part of the time that it saved.
+    /// The nanoseconds of stall allowance that each quick poll earns, as a part of the time that it saved. The allowance exists
+    /// because even a quiet host has rare stalls.
     private static let creditPerPoll: UInt64 = 2_000
     private static let creditMaximum: UInt64 = 10_000_000
-    /// Every second one of the last eight waits.
+    /// The mask that selects every second one of the last eight waits, which are the waits for the same side.
     private static let sameSide: UInt8 = 0b1010_1010
 
-    /// A bit for each wait, the latest lowest: whether it was short.
+    /// A history of recent waits, one bit each with the latest lowest. A set bit marks a short wait.
     private var shortWaits: UInt8 = 0
     private var waitStart = MonotonicTime(nanoseconds: 0)
     private var pauseEnd = MonotonicTime(nanoseconds: 0)
-    /// The nanoseconds of stalls that cause no pause.
+    /// The remaining stall time, in nanoseconds, that is tolerated before polling is paused.
     private var credit = Self.creditMaximum
 
     package init() {}
 
+    /// Records the wait that has just finished, at the start of an event loop iteration.
+    ///
     /// - Parameter polled: how much of the wait was spent polling.
     package mutating func beginTurn(at now: MonotonicTime, polled: MonotonicTime.Duration) {
-        // A sleeper's wait includes its waking.
+        // Allow more time if the thread slept, because the wait then includes the wake-up latency.
         let limit = polled.nanoseconds == 0 ? Self.duration * 3 / 2 : Self.duration
         shortWaits = shortWaits << 1 | (now - waitStart <= limit ? 1 : 0)
         if polled >= Self.stall {
             let paid = min(credit, polled.nanoseconds)
             credit -= paid
-            // Unpaid stalls then take half a percent of the time.
+            // Pause for 200 times the stall time beyond the allowance, so that such stalls take half a percent of the time.
             let unpaid = MonotonicTime.Duration(nanoseconds: polled.nanoseconds - paid)
             pauseEnd = now + min(unpaid * 200, Self.pauseMaximum)
         } else if polled.nanoseconds > 0, polled < Self.duration {
@@ -42,7 +46,7 @@ package struct BusyPolling {
         }
     }
 
-    /// - Returns: whether to poll in the next wait.
+    /// Records the end of an event loop iteration, and returns whether to busy-poll during the next wait.
     package mutating func endTurn(at now: MonotonicTime, sockets: Int, bytesRead: Int) -> Bool {
         waitStart = now
         if sockets != 1 || !(1...Self.smallBytes).contains(bytesRead) { shortWaits = 0 }

@@ -4,7 +4,7 @@ import NIOCore
 import Primitives
 import SystemIO
 
-/// A connection that is being made, on the event loop's own epoll.
+/// A non-blocking TCP connection attempt, watched by the event loop's own epoll instance.
 package final class DialledSocket: SocketHandler {
     package typealias Outcome = Result<Int32, SystemError>
 
@@ -13,8 +13,10 @@ package final class DialledSocket: SocketHandler {
     private var finished: ((Outcome) -> Void)?
     private var timer: Scheduled<Void>?
 
-    /// - Parameter finished: called once, on the event loop and never from inside this call, with a connected socket
-    ///   that doesn't block and is the callee's, or with what became of it.
+    /// Starts connecting to `endpoint`, with the timeout `duration`.
+    ///
+    /// - Parameter finished: called once on the event loop, never from inside this call. It receives either the error or a
+    ///   connected non-blocking socket, which it then owns.
     package static func connect(
         to endpoint: Endpoint, atMost duration: TimeAmount, _ events: SocketEvents,
         finished: @escaping (Outcome) -> Void
@@ -45,7 +47,8 @@ package final class DialledSocket: SocketHandler {
 
     package func ready(_ events: UInt32) {
         let code = Socket.failure(of: descriptor)
-        // The event was for an earlier socket with this descriptor.
+        // Ignore the event if the socket is still connecting, because it was meant for an earlier socket with the same descriptor
+        // number.
         if code == 0, Socket.peerEndpoint(of: descriptor) == nil { return }
         finish(code == 0 ? .success(descriptor) : .failure(SystemError("connect", code: code)))
     }

@@ -1,5 +1,5 @@
-// The connection of a session, on the event loop's own epoll: by TCP, or a unix socket where both sidecars are the same
-// user's on one host. Over that one sockets of workloads go, too.
+// The socket of a session, watched by the event loop's own epoll instance. It uses TCP, or a Unix socket if both sidecars belong
+// to the same user on one host. A Unix socket also carries the workloads' socket descriptors.
 
 import CLinuxShims
 import Glibc
@@ -11,51 +11,53 @@ import SystemIO
 
 /// The owner of the session on a `LinkSocket`.
 protocol LinkSocketHandler: AnyObject {
-    /// The bytes are gone when this returns: their storage is used for the next read.
+    /// Handles received bytes. They are valid only during this call, because their storage is reused for the next read.
     func socketRead(_ bytes: inout ByteBuffer)
-    /// There is room again after `hasRoom` was false, or `hasTurnQueued` true.
+    /// Called when the socket can accept more output, after `hasRoom` was false or `hasTurnQueued` was true.
     func socketHasRoom()
-    /// The last call, once, and never from inside a call to the socket.
+    /// Called once, as the final callback, when the socket has closed. Never called from inside a call to the socket.
     func socketClosed(_ socket: LinkSocket, _ why: String)
 }
 
-/// Writes at once what the kernel takes, and keeps the rest. Belongs to its event loop.
+/// A session's socket, which writes as much as the kernel accepts immediately and buffers the rest. Must be used on its event loop.
 final class LinkSocket: SocketHandler {
-    /// -1 once it is closed.
+    /// The socket's descriptor, or -1 after it has been closed.
     private(set) var descriptor: Int32
     private let events: SocketEvents
-    /// Kept until the socket is closed: a goodbye leaves after everybody else has let the link go.
+    /// The handler, retained until the socket closes, so that a GOODBYE frame is still sent after all other owners have released
+    /// the link.
     private var user: (any LinkSocketHandler)?
 
     private var unsent: [ByteBuffer] = []
     private(set) var unsentByteCount = 0
-    /// False from `outputBytesMaximum` unsent bytes on, until no more than `outputBytesLow` are left.
+    /// Whether the socket accepts more output. Becomes false at `outputBytesMaximum` unsent bytes, and true again at `outputBytesLow`.
     private(set) var hasRoom = true
-    /// On a slow link: the kernel has a turn that it hasn't sent yet. It would add far more to its last packet.
+    /// Whether a slow link still has an unsent chunk of stream data in the kernel. Writing pauses meanwhile, because the kernel
+    /// would append far more to its last packet.
     private(set) var hasTurnQueued = false
     private var awaitsRoom = false
     private var pacing = SocketPace()
-    /// Nothing is written any more: a FIN follows what is unsent.
+    /// Whether the sending direction is closed. A FIN follows the unsent bytes.
     private var isFinished = false
 
     let isLocal: Bool
-    /// Descriptors that leave with the next bytes, and those that came and nobody has taken yet.
+    /// The descriptors to send with the next bytes, and the received descriptors that haven't been claimed yet.
     private var lent: [Int32] = []
     private var borrowed: [Int32] = []
-    /// The kernel takes no descriptors for the moment, though there is room for bytes.
+    /// Whether sending is paused because the kernel temporarily accepts no more descriptors, although it has room for bytes.
     private var isResting = false
 
-    /// - Parameter descriptor: a connected socket, the object's from now on.
+    /// Wraps a connected socket, and takes ownership of `descriptor`.
     init(_ descriptor: Int32, _ events: SocketEvents, user: any LinkSocketHandler) {
         self.descriptor = descriptor
         self.events = events
         self.user = user
         isLocal = Socket.value(.general(SO_DOMAIN), of: descriptor) == AF_UNIX
         guard !isLocal else { return }
-        // A connection works without each of these options.
+        // Errors are ignored, because the connection works without any of these options.
         Socket.set(.noDelay, on: descriptor)
         Socket.set(.tcp(SocketPace.notSentLowWater), to: 128 << 10, on: descriptor)
-        // Of Linux 6.15. Without it TCP doubles its waits up to 120 s.
+        // Cap the retransmission timeout, which Linux 6.15 and later allow. Otherwise TCP doubles it up to 120 s.
         Socket.set(
             .tcp(LinkSocket.retransmissionMaximum), to: Int32(Limits.retransmissionDuration.milliseconds),
             on: descriptor)
@@ -66,10 +68,10 @@ final class LinkSocket: SocketHandler {
         for other in lent + borrowed { Glibc.close(other) }
     }
 
-    /// TCP_RTO_MAX_MS, which glibc's module doesn't show.
+    /// TCP_RTO_MAX_MS, which the Glibc module doesn't export.
     static let retransmissionMaximum: Int32 = 44
 
-    /// Watches the socket from now on.
+    /// Starts watching the socket for input.
     func begin() {
         if !events.watchAll(SocketEvents.input, of: descriptor, for: self) {
             close("cannot poll the socket: \(SystemError("epoll_ctl"))")
@@ -81,11 +83,11 @@ final class LinkSocket: SocketHandler {
     func ready(_ events: UInt32) {
         guard descriptor >= 0 else { return }
         if events & SocketEvents.output != 0, awaitsRoom { flush() }
-        // An end or a failure is found by reading, after the bytes before it.
+        // Read on hang-ups and errors too, so that they are detected after the bytes that preceded them.
         if events & ~SocketEvents.output != 0, descriptor >= 0 { read() }
     }
 
-    /// Reads once a turn, so that other sockets have theirs. epoll reports the rest again.
+    /// Reads once per event loop iteration, to be fair to other sockets. epoll reports any remaining data again.
     private func read() {
         switch isLocal ? events.read(descriptor, taking: &borrowed) : events.read(descriptor) {
         case .bytes(var bytes, _): user?.socketRead(&bytes)
@@ -97,7 +99,7 @@ final class LinkSocket: SocketHandler {
 
     // MARK: Descriptors
 
-    /// A copy of it leaves with the next bytes, or before.
+    /// Queues a duplicate of the descriptor `other`, to be sent to the peer no later than the next bytes written.
     func lend(_ other: Int32) {
         let copy = fcntl(other, F_DUPFD_CLOEXEC, 0)
         guard copy >= 0 else { return close("\(SystemError("cannot pass on a workload's connection"))") }
@@ -107,9 +109,9 @@ final class LinkSocket: SocketHandler {
     /// Takes the descriptor that arrived first.
     func borrow() -> Int32? { borrowed.isEmpty ? nil : borrowed.removeFirst() }
 
-    /// Sends all lent descriptors, each batch with at least one byte.
+    /// Sends the queued descriptors, each batch with at least one byte.
     ///
-    /// - Returns: how many bytes left, or -1 where the connection has failed.
+    /// - Returns: the number of bytes sent, or -1 if the connection has failed.
     private func sendLent() -> Int {
         var total = 0
         while !lent.isEmpty, let first = unsent.first {
@@ -119,7 +121,7 @@ final class LinkSocket: SocketHandler {
                 mesh_send(descriptor, $0.baseAddress, size, some, some.count)
             }
             guard sent > 0 else {
-                // Too many are on their way between all processes of this user.
+                // ETOOMANYREFS means that this user's processes have too many descriptors in flight, so retry shortly.
                 if sent < 0, errno == ETOOMANYREFS {
                     rest()
                     return total
@@ -148,7 +150,7 @@ final class LinkSocket: SocketHandler {
     var pace: LinkPace { pacing.pace }
     var isBBRRefused: Bool { pacing.isBBRRefused }
 
-    /// Called before large payloads are sealed.
+    /// Updates the pacing from the TCP connection's statistics. Called before large payloads are encrypted.
     func adjustPace() { if !isLocal, descriptor >= 0 { pacing.adjust(descriptor) } }
 
     func write(_ bytes: ByteBuffer) {
@@ -159,7 +161,7 @@ final class LinkSocket: SocketHandler {
         if isBehindOthers { tellRoom() } else { flush() }
     }
 
-    /// Bytes that the kernel doesn't take now are sent once it reports room.
+    /// Writes the buffered bytes. Whatever the kernel doesn't accept now is sent when the socket becomes writable.
     private func flush() {
         guard !isResting else { return tellRoom() }
         var count = lent.isEmpty ? 0 : sendLent()
@@ -167,7 +169,7 @@ final class LinkSocket: SocketHandler {
             let more = SocketEvents.send(&unsent, to: descriptor, isLast: false)
             count = more < 0 ? more : count + more
         }
-        // A failure is found by reading, after what the peer has said last.
+        // On a write error, just drop the output. The next read detects the failure, after the peer's last data.
         if count < 0 { unsent = [] }
         unsentByteCount = unsent.isEmpty ? 0 : unsentByteCount - count
         let hadTurnQueued: Bool = hasTurnQueued
@@ -195,16 +197,16 @@ final class LinkSocket: SocketHandler {
         }
     }
 
-    // MARK: The end
+    // MARK: Closing
 
-    /// Ends this half, after what was written.
+    /// Shuts down the sending direction after the buffered bytes have been sent.
     func finish() {
         guard !isFinished, descriptor >= 0 else { return }
         isFinished = true
         if unsent.isEmpty { shutdown(descriptor, Int32(SHUT_WR)) }
     }
 
-    /// Closes at once, and drops unsent bytes.
+    /// Closes the socket immediately, and drops any unsent bytes.
     func close(_ why: String = "closed locally") {
         guard descriptor >= 0 else { return }
         events.forget(descriptor)

@@ -1,4 +1,4 @@
-// The sockets by which sidecars and nodes reach each other. None of them blocks.
+// The non-blocking sockets through which sidecars and nodes connect to each other.
 
 import CLinuxShims
 import Glibc
@@ -8,7 +8,7 @@ import SidecarProtocol
 import SystemIO
 
 extension Socket {
-    /// A TCP listener and its endpoint. IPv6's `::` takes both families.
+    /// Opens a TCP listener, and returns it with its bound endpoint. The IPv6 address `::` accepts IPv4 connections too.
     package static func listenTCP(
         at endpoint: Endpoint, backlog: Int32 = 4096
     ) throws(SystemError) -> (socket: Int32, endpoint: Endpoint) {
@@ -27,13 +27,13 @@ extension Socket {
         return (socket, local)
     }
 
-    /// A listener that only its owner can connect to. It replaces the socket of an earlier process.
+    /// Opens a Unix socket listener that only its owner can connect to, replacing any socket left by an earlier process.
     package static func listenUnix(at path: String, backlog: Int32) throws(SystemError) -> Int32 {
         let stage = "listening at \(path)"
         guard let socket = make(AF_UNIX, isBlocking: false) else { throw SystemError(stage) }
         unlink(path)
-        // bind(2) gives the name the mode of the socket itself, so that nobody else can ever connect; the
-        // umask would be every thread's.
+        // Set the mode before binding, because bind(2) copies it to the socket file, so other users can never connect. Changing
+        // the umask would affect all threads.
         var code = fchmod(socket, 0o600) == 0 ? bind(socket, to: path) : errno
         if code == 0 { code = listen(socket, backlog: backlog) }
         guard code == 0 else {
@@ -43,7 +43,8 @@ extension Socket {
         return socket
     }
 
-    /// Waits while the listener's queue is full; nil with errno.
+    /// Connects to a Unix socket, blocking while the listener's backlog is full. Returns a non-blocking socket, or nil with
+    /// `errno` set.
     package static func connectInTurn(to path: String) -> Int32? {
         guard let socket = connected(to: path, isBlocking: true) else { return nil }
         guard fcntl(socket, F_SETFL, O_NONBLOCK) == 0 else {
@@ -53,15 +54,15 @@ extension Socket {
         return socket
     }
 
-    /// Hands a copy of `socket` to whoever is at the other end of a unix socket, with one byte.
+    /// Sends a duplicate of `socket`, with one byte, over the Unix socket `channel`.
     ///
-    /// - Returns: false where nobody is, or where they don't take what they have.
+    /// - Returns: false if the receiver has closed its end or isn't reading.
     package static func give(_ socket: Int32, over channel: Int32) -> Bool {
         var byte: UInt8 = 0
         return mesh_send(channel, &byte, 1, [socket], 1) == 1
     }
 
-    /// Peeks at a connected socket's first flight, and leaves it to be read by the socket's owner.
+    /// Peeks at the first handshake message on a connected socket, without consuming it. Returns nil if it is incomplete or malformed.
     package static func firstFlight(on socket: Int32) -> FirstFlight? {
         var bytes = [UInt8](repeating: 0, count: FirstFlightGate.byteCount)
         let count = recv(socket, &bytes, bytes.count, Int32(MSG_PEEK))
@@ -70,7 +71,7 @@ extension Socket {
         return try? FirstFlight(parsing: Array(bytes[..<length]))
     }
 
-    /// Consumes the preamble of a peer that was asked to connect. The handshake follows it.
+    /// Consumes the preamble that a peer sends when it connects in response to a callback request. The handshake follows the preamble.
     package static func takeCalledFlight(from socket: Int32) -> Bool {
         var bytes = [UInt8](repeating: 0, count: Preamble.byteCount + Preamble.tagByteCount)
         return recv(socket, &bytes, bytes.count, 0) == bytes.count

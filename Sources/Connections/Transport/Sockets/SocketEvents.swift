@@ -1,4 +1,4 @@
-// Sockets on the event loop without a channel each: the handlers of their events, and the buffer that all read into.
+// Handles sockets on the event loop without a NIO channel for each: dispatches their events, and provides a shared read buffer.
 
 import CLinuxShims
 import Glibc
@@ -8,24 +8,25 @@ import SystemIO
 
 /// The receiver of a socket's events.
 package protocol SocketHandler: AnyObject {
-    /// Something came, ended or failed, or there is room again; by the bits of EPOLL….
+    /// Called when the socket is readable, writable, closed or failed, as given by the epoll bits in `events`.
     ///
-    /// It may be told for a socket that had the same number before, so that `events` are a hint, and the socket has
-    /// the last word.
+    /// The event may be meant for an earlier socket with the same descriptor number, so treat `events` as a hint and check the
+    /// socket itself.
     func ready(_ events: UInt32)
 }
 
-/// Belongs to its event loop, of which it shares the epoll (`loop.c`).
+/// Dispatches socket events from the event loop's own epoll instance (`loop.c`). Must be used on that event loop.
 ///
-/// A workload's connection is told once of what it has (edge-triggered), whether anybody wants to read or not. So
-/// back-pressure costs no system call, and whoever stops before a socket is empty must remember it, or ask again.
+/// Workload connections are edge-triggered: new data is reported once, whether or not the handler wants to read. Back-pressure
+/// therefore costs no system call, but a handler that stops before the socket is empty must remember that or re-arm it.
 package final class SocketEvents {
     package static let input = UInt32(MESH_READY_IN)
     package static let output = UInt32(MESH_READY_OUT)
     package static let failed = UInt32(MESH_READY_ERR)
-    /// The other side has ended its half, or both; or the connection failed.
+    /// The epoll bits for a peer that has closed one or both directions, or a connection that has failed.
     package static let ended = 0x2000 | UInt32(MESH_READY_HUP) | UInt32(MESH_READY_ERR)
-    /// A read stops at an urgent byte, so after this event a short read doesn't mean that the socket is empty.
+    /// The epoll bit for TCP urgent data. A read stops at the urgent byte, so after this event a short read doesn't mean that the
+    /// socket is empty.
     package static let urgent = UInt32(MESH_READY_PRI)
     /// EPOLLRDHUP, EPOLLET and urgent data.
     private static let edge: UInt32 = 0x2000 | 1 << 31 | urgent
@@ -33,9 +34,9 @@ package final class SocketEvents {
     private static let oneShot: UInt32 = 1 << 30
 
     package let eventLoop: any EventLoop
-    /// By descriptor.
+    /// The handlers of the watched sockets, indexed by descriptor.
     private var users: ContiguousArray<(any SocketHandler)?> = []
-    /// Whether this is inside `tell`, and what is to be done at its end.
+    /// Whether events are being dispatched, and the handlers to call when the dispatch has finished.
     private var isTelling = false
     private var atEnd: [any TurnHandler] = []
     /// The handlers whose `endTurn` is being called.
@@ -43,7 +44,7 @@ package final class SocketEvents {
     private var polling = BusyPolling()
     private var bytesReadInTurn = 0
 
-    /// To be called on the event loop, which has one such object at a time.
+    /// Attaches to the event loop's epoll instance. Must be called on the event loop, which supports only one such object at a time.
     package init(eventLoop: any EventLoop) throws(SystemError) {
         self.eventLoop = eventLoop
         let context = Unmanaged.passUnretained(self).toOpaque()
@@ -55,7 +56,7 @@ package final class SocketEvents {
         guard joined == 0 else { throw SystemError("sockets on this event loop") }
     }
 
-    /// Stops all events. To be called on the event loop.
+    /// Stops dispatching events. Must be called on the event loop.
     package func end() {
         _ = mesh_loop_listen(nil, nil)
         users = []
@@ -63,44 +64,46 @@ package final class SocketEvents {
 
     // MARK: Sockets
 
-    /// Tells of input and ends, the first time at once where there are some already; and of room, where that is wanted.
+    /// Watches a socket, edge-triggered, for input and hang-ups, and also for writability if `room` is true. Conditions that
+    /// already hold are reported immediately.
     ///
-    /// - Returns: false where the kernel refuses it.
+    /// - Returns: false if the kernel refuses the registration.
     package func watch(_ socket: Int32, for user: any SocketHandler, room: Bool = false) -> Bool {
         keep(user, socket)
         let events = SocketEvents.input | SocketEvents.edge | (room ? SocketEvents.output : 0)
         return mesh_loop_want(socket, events, 0) == 0
     }
 
-    /// Tells again what there is, after everybody else's turn; and of room, where that is wanted, from now on.
+    /// Re-arms a socket, so that its current state is reported again after the other ready sockets. `room` sets whether
+    /// writability is reported from now on.
     package func watchAgain(_ socket: Int32, room: Bool) {
         let events = SocketEvents.input | SocketEvents.edge | (room ? SocketEvents.output : 0)
         _ = mesh_loop_want(socket, events, 1)
     }
 
-    /// Tells of `events` for as long as there are some.
+    /// Watches a socket level-triggered, so that `events` are reported for as long as they hold.
     package func watchAll(_ events: UInt32, of socket: Int32, for user: any SocketHandler) -> Bool {
         keep(user, socket)
         return mesh_loop_want(socket, events, 0) == 0
     }
 
-    /// The same for a socket that is watched.
+    /// Changes the level-triggered events of a socket that is already being watched.
     package func change(_ socket: Int32, to events: UInt32) { _ = mesh_loop_want(socket, events, 1) }
 
-    /// Tells once that there is something to read, the next time after another call.
+    /// Reports once that the descriptor is readable. Call this method again for each further event.
     package func watchOnce(_ descriptor: Int32, for user: any SocketHandler) {
         keep(user, descriptor)
         let events = SocketEvents.input | SocketEvents.oneShot
         if mesh_loop_want(descriptor, events, 1) != 0 { _ = mesh_loop_want(descriptor, events, 0) }
     }
 
-    /// Nothing more is told of a descriptor that stays open.
+    /// Stops watching a descriptor that remains open.
     package func unwatch(_ descriptor: Int32) {
         forget(descriptor)
         _ = mesh_loop_want(descriptor, 0, 1)
     }
 
-    /// The socket is about to be closed, and by that leaves the kernel's list.
+    /// Removes the handler of a socket that is about to be closed. Closing the socket removes it from epoll.
     package func forget(_ socket: Int32) {
         if Int(socket) < users.count { users[Int(socket)] = nil }
     }
@@ -110,7 +113,7 @@ package final class SocketEvents {
         users[Int(socket)] = user
     }
 
-    /// Dispatches the kernel's pending events now, ahead of the event loop: new connections above all.
+    /// Dispatches the kernel's pending events, mainly new connections, without waiting for the next event loop iteration.
     package func catchUp() {
         var batches = 0
         while batches < SocketEvents.batchesAtOnce, mesh_loop_catch_up() > 0 { batches += 1 }
@@ -140,7 +143,8 @@ package final class SocketEvents {
 
     private func endTurns() {
         guard !atEnd.isEmpty else { return }
-        // Work that the handlers request now waits for the event loop's next turn, so that others have theirs.
+        // Take the current list first, so that work requested by these handlers waits for the next event loop iteration and
+        // doesn't starve others.
         swap(&atEnd, &ending)
         for user in ending { user.endTurn() }
         ending.removeAll(keepingCapacity: ending.capacity <= 256)
@@ -162,29 +166,30 @@ package final class SocketEvents {
 
     // MARK: Reading
 
-    /// The most bytes that one read takes. It grows while reads are filled, and `trim` makes it small again.
+    /// The maximum size of one read. It grows while reads fill the buffer, and `trim` resets it.
     private var readBytes = SocketEvents.readBytesLeast
     private var buffer = ByteBuffer()
 
     private static let readBytesLeast = 16 << 10
     private static let readBytesMost = 256 << 10
-    /// A connection's turn ends once so much of it was passed on. A small request waits for several such turns of a bulk stream.
+    /// The number of bytes that a connection may forward before yielding to others. A small request may wait for several such
+    /// chunks of a bulk stream.
     package static let turnBytes = readBytesMost
 
     package enum Input {
-        /// With `isAll`, the socket had no more bytes, or an urgent byte follows.
+        /// Bytes were read. `isAll` is true if the read was short, because the socket had no more bytes or an urgent byte follows.
         case bytes(ByteBuffer, isAll: Bool)
         case nothing
         case end
         case failure(Int32)
     }
 
-    /// The buffer is used again for the next read, once nobody else has it any more.
+    /// Reads from a socket into the shared buffer, whose storage is reused for the next read unless the caller still holds it.
     package func read(_ socket: Int32, atMost most: Int = .max) -> Input {
         read(atMost: most) { room in recv(socket, room.baseAddress, room.count, Int32(MSG_DONTWAIT)) }
     }
 
-    /// The same of a unix socket that doesn't block, with the descriptors that came.
+    /// Reads from a non-blocking Unix socket, and appends any received descriptors to `descriptors`.
     func read(_ socket: Int32, taking descriptors: inout [Int32]) -> Input {
         read { room in
             withUnsafeTemporaryAllocation(of: Int32.self, capacity: Int(MESH_DESCRIPTORS_MAXIMUM)) { found in
@@ -220,10 +225,10 @@ package final class SocketEvents {
         return failure == EAGAIN ? .nothing : .failure(failure)
     }
 
-    /// Counts bytes for `BusyPolling`. `read` does so itself.
+    /// Counts bytes that were read without `read`, for `BusyPolling`. `read` counts its own bytes.
     package func noteRead(_ count: Int) { bytesReadInTurn &+= count }
 
-    /// Where bytes may lie that are passed on at once.
+    /// A scratch buffer for bytes that are forwarded immediately.
     package var scratch: UnsafeMutableRawBufferPointer {
         if let kept { return kept }
         let made = UnsafeMutableRawBufferPointer.allocate(
@@ -235,7 +240,7 @@ package final class SocketEvents {
 
     deinit { kept?.deallocate() }
 
-    /// Gives the buffers back.
+    /// Frees the read and scratch buffers.
     package func trim() {
         kept?.deallocate()
         kept = nil
@@ -245,10 +250,10 @@ package final class SocketEvents {
 
     // MARK: Writing
 
-    /// Sends as much of the buffers as the socket takes, and takes that off.
+    /// Sends as much of `buffers` as the socket accepts, and removes the sent bytes from them.
     ///
-    /// - Parameter isLast: a FIN follows at once, and may leave with the last of the bytes.
-    /// - Returns: how many bytes; 0 where there is no room now, and -1 where the connection has failed.
+    /// - Parameter isLast: whether a FIN follows immediately, so that it may share a packet with the last bytes.
+    /// - Returns: the number of bytes sent, 0 if the socket is full, or -1 if the connection has failed.
     package static func send(_ buffers: inout [ByteBuffer], to socket: Int32, isLast: Bool) -> Int {
         let flags = sendFlags(isLast: isLast)
         let sent =
@@ -282,7 +287,7 @@ package final class SocketEvents {
         let count = min(buffers.count, 64)
         return withUnsafeTemporaryAllocation(of: iovec.self, capacity: count) { parts in
             for index in 0..<count {
-                // The buffers keep their storage until this returns.
+                // The pointers may escape the closure, because `buffers` keeps their storage alive until this function returns.
                 parts[index] = buffers[index].withUnsafeReadableBytes {
                     iovec(iov_base: UnsafeMutableRawPointer(mutating: $0.baseAddress), iov_len: $0.count)
                 }
@@ -295,7 +300,7 @@ package final class SocketEvents {
     }
 }
 
-/// Gathers output while socket events are dispatched, and sends it at the turn's end.
+/// An object that collects output while socket events are dispatched, and sends it at the end of the event loop iteration.
 package protocol TurnHandler: AnyObject {
     func endTurn()
 }

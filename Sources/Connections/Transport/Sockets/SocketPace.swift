@@ -8,15 +8,16 @@ import SystemIO
 
 package struct SocketPace {
     private(set) var pace = LinkPace()
-    /// The connection has wanted BBR, and the kernel has it only for root, or hasn't loaded it.
+    /// Whether switching the connection to BBR failed, because the kernel allows BBR only for root or hasn't loaded it.
     private(set) var isBBRRefused = false
 
-    /// TCP_NOTSENT_LOWAT, which glibc's module doesn't show.
+    /// TCP_NOTSENT_LOWAT, which the Glibc module doesn't export.
     static let notSentLowWater: Int32 = 25
 
     package init() {}
 
-    /// Called before large payloads are sent. A connection works without each of the options.
+    /// Updates the pace from the socket's TCP statistics, and sets its options to match. Called before large payloads are sent.
+    /// The connection works even if an option can't be set.
     package mutating func adjust(_ socket: Int32) {
         let now = MonotonicTime.current()
         var path = mesh_path()
