@@ -1,10 +1,10 @@
-// Either end of the stream socket between the sidecar and its state process.
+// Either end of the stream socket between the sidecar and a child process, such as its state store.
 //
 // Theory of operation
 //
-//   A frame is 4 bytes of length, little-endian, a kind, and fields, each behind 4 bytes of length. An empty frame means
-//   nothing. The frames of one turn leave in one write. A descriptor never arrives later than its frame, so the receiver
-//   takes descriptors in their order.
+//   A frame consists of a 4-byte little-endian length, a kind byte, and fields that each have a 4-byte length prefix. Empty
+//   frames are ignored. The frames of one event loop iteration are sent in one write. A descriptor never arrives later than its
+//   frame, so the receiver can consume descriptors in order.
 
 import CLinuxShims
 import Glibc
@@ -12,7 +12,7 @@ import Primitives
 import SidecarProtocol
 import SystemIO
 
-/// A thread may send while another receives.
+/// A framed message channel to or from a child process. Sending and receiving may happen concurrently on two threads.
 final class ChildChannel {
     struct Frame: Equatable {
         var kind: UInt8
@@ -25,11 +25,11 @@ final class ChildChannel {
     }
 
     enum Input { case some, more, nothing, end }
-    /// The other end has sent bytes that are no frame.
+    /// The error thrown when the other end sends an invalid frame.
     struct Malformed: Error {}
 
     let descriptor: Int32
-    /// Whether a byte has ever arrived.
+    /// Whether any data has been received on this channel.
     private(set) var hasReceived = false
     private var output = OutputQueue()
     private(set) var leaving: [Int32] = []
@@ -38,7 +38,7 @@ final class ChildChannel {
     private var arrived: [Int32] = []
     private let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: 128 << 10, alignment: 16)
 
-    /// - Parameter descriptor: belongs to the channel from here on.
+    /// Creates a channel that takes ownership of the socket `descriptor`.
     init(descriptor: Int32) {
         self.descriptor = descriptor
         Socket.set(.sendBuffer, to: 1 << 20, on: descriptor)
@@ -54,7 +54,7 @@ final class ChildChannel {
 
     var unsentBytes: Int { output.count }
 
-    /// - Parameter descriptor: is closed once it is sent; -1 for none.
+    /// Queues a frame. `descriptor`, unless it is -1, is sent with it and then closed.
     func add(_ frame: Frame, descriptor: Int32 = -1) {
         if descriptor >= 0 { leaving.append(descriptor) }
         add(length: frame.fields.reduce(1) { $0 + 4 + $1.count })
@@ -67,7 +67,7 @@ final class ChildChannel {
 
     private func add(length: Int) { withUnsafeBytes(of: UInt32(length).littleEndian) { output.append($0) } }
 
-    /// Sends as much as the socket takes. False: the rest waits for room.
+    /// Sends as much queued data as the socket accepts. Returns false if the rest must wait until the socket is writable.
     func flush() -> Bool {
         while !output.isEmpty {
             let count = min(leaving.count, Int(MESH_DESCRIPTORS_MAXIMUM))
@@ -76,7 +76,7 @@ final class ChildChannel {
                 mesh_send(descriptor, $0.baseAddress, isLast ? $0.count : 1, leaving, count)
             }
             if sent < 0, [EAGAIN, ENOBUFS, ETOOMANYREFS].contains(errno) { return false }
-            // The other end is gone, as `fill` will say.
+            // Discard the output, because the other end has closed. `fill` reports that.
             if sent < 0 { output = OutputQueue() }
             for other in leaving.prefix(count) { close(other) }
             leaving.removeFirst(count)
@@ -84,7 +84,7 @@ final class ChildChannel {
         return true
     }
 
-    /// Waits for bits of POLL…; -1 milliseconds mean no limit. False: the time has passed.
+    /// Waits for the poll(2) `events`, and returns false on timeout. A timeout of -1 waits indefinitely.
     func wait(for events: Int32, milliseconds: Int32 = -1) -> Bool {
         while true {
             let outcome = Poll.wait(
@@ -95,7 +95,7 @@ final class ChildChannel {
 
     // MARK: Receiving
 
-    /// Reads once. `next` gives the frames.
+    /// Performs one read from the socket. Call `next` afterwards to get the frames.
     func fill() -> Input {
         input.removeSubrange(..<start)
         start = 0
@@ -144,13 +144,13 @@ final class ChildChannel {
         }
     }
 
-    /// The descriptor of the last frame, which the caller closes.
+    /// Removes and returns the descriptor that arrived with the last frame. The caller must close it.
     func takeDescriptor() -> Int32? { arrived.isEmpty ? nil : arrived.removeFirst() }
 }
 
 extension Limits {
-    /// Bytes of one frame on the channel. A published message is the largest.
+    /// The maximum size of a `ChildChannel` frame. The largest frames carry published messages.
     static let childChannelFrameMaximum = channelMessageBytesMaximum + (64 << 10)
-    /// Descriptors on their way to the child, at either end.
+    /// The maximum number of descriptors queued for the child process, at either end of a `ChildChannel`.
     static let childChannelDescriptorsMaximum = 4096
 }

@@ -1,17 +1,17 @@
-// The capabilities and system calls that the sidecar keeps. It gives up the rest before it hears from anybody.
+// The capabilities and system calls that the sidecar keeps. It drops all others before it receives any input.
 
 import CLinuxShims
 import SystemIO
 import Transport
 
 extension Confinement {
-    /// Without exec: the launcher starts the user-space stack.
+    /// The system calls that the sidecar may use. They exclude exec, because the launcher starts the user-space network stack.
     package static let sidecarCalls =
         SystemCalls.runtime + SystemCalls.eventLoop + SystemCalls.network + SystemCalls.files
         + SystemCalls.namespaces + SystemCalls.admin + SystemCalls.state
 
-    /// Needed to enter the network namespaces M and W, and to make sockets there. The threads that enter drop the first
-    /// capability afterwards; the rest of the process keeps only the last.
+    /// The capabilities needed to enter the two network namespaces and create sockets there. The threads that enter them then
+    /// drop the first capability, and the rest of the process keeps only the last.
     private static let sidecarCapabilities: UInt64 =
         1 << UInt64(MESH_CAN_ADMINISTER) | 1 << UInt64(MESH_CAN_OPEN_RAW_SOCKETS) | lowPorts
 
@@ -21,11 +21,13 @@ extension Confinement {
         enter(keeping: sidecarCapabilities, sidecarCalls)
     }
 
-    /// Called on a thread that stays in its namespace: it makes sockets, and the event loop binds them.
+    /// Drops the capability to switch namespaces, on a thread that stays in its network namespace. That thread creates sockets,
+    /// and the event loop binds them.
     static func stayInNamespace() {
         _ = mesh_keep_capabilities(1 << UInt64(MESH_CAN_OPEN_RAW_SOCKETS) | lowPorts)
     }
 
-    /// Called on the event loop's thread once the namespace threads have started. Peers' ports below 1024 have listeners in M.
+    /// Drops all capabilities except binding ports below 1024, which listeners for peers' ports need. Call this on the event
+    /// loop's thread after the namespace threads have started.
     static func stayOnHost() { _ = mesh_keep_capabilities(lowPorts) }
 }

@@ -1,4 +1,4 @@
-// Notices that the instance's directory was removed, as when someone cleans the runtime directory.
+// Detects that the instance directory was deleted, for example by a cleanup of the runtime directory, and recreates it.
 
 import CLinuxShims
 import Glibc
@@ -7,23 +7,24 @@ import SystemIO
 import Workloads
 
 struct DirectoryRecovery {
-    /// When the launcher has to look at its directory, in nanoseconds.
+    /// The monotonic time at which `check` should be called, in nanoseconds; nil if no check is pending.
     private(set) var next: UInt64?
     private var notice = DirectoryNotice(signal: SIGIO)
     private var hasFailed: Bool = false
 
-    /// The removal of a whole tree has time to finish.
+    /// The delay before a check, in nanoseconds, which lets a recursive deletion finish.
     private static let delay: UInt64 = 200_000_000
     private static let retryDelay: UInt64 = 5_000_000_000
 
-    /// - Returns: false for a signal that isn't about the directory.
+    /// Schedules a check if `signal` is a notification about the instance directory. Returns false for any other signal.
     mutating func take(_ signal: mesh_signal) -> Bool {
         guard notice.matches(signal) else { return false }
         schedule()
         return true
     }
 
-    /// A notice that stayed pending would end the launcher in place of its program's signal.
+    /// Stops watching and ignores the notification signal. If left pending, it would kill the launcher instead of the program's
+    /// exit signal.
     mutating func stop() {
         notice.removeAll()
         signal(notice.signal, SIG_IGN)
@@ -31,12 +32,13 @@ struct DirectoryRecovery {
 
     mutating func schedule() { next = next ?? MonotonicTime.current().nanoseconds &+ DirectoryRecovery.delay }
 
-    /// Watches the directory, and makes it again if it is incomplete.
+    /// Watches the directory, and recreates it if it is incomplete.
     ///
-    /// - Returns: the new directory, if one was made.
+    /// - Returns: the new directory, if it was recreated.
     mutating func check(_ directory: InstanceDirectory, _ plan: LaunchPlan) -> InstanceDirectory? {
         next = nil
-        // The node has lost this launch's right to its name too. A missing directory makes the runner restart the launch.
+        // Don't retry when launched for another user: the node has also lost that user's grant of the workload's name. The
+        // missing directory makes the runner restart the launch.
         guard !hasFailed || !plan.isForOtherUser else { return nil }
         notice.removeAll()
         notice.watch(directory.path, for: .deleted)

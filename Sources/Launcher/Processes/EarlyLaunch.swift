@@ -1,13 +1,13 @@
-// The parts of a launch that exist before its plan is complete: the instance's directory, and the first sidecar.
+// The parts of a launch that are started before its plan is complete: the instance directory and the first sidecar.
 //
 // Theory of operation
 //
-//   launcher ── config ── directory ── clone (A) ── maps ── surveys, plans ── builder ── init ── …
-//                                      └ mesh-sidecar: loads itself meanwhile, and then waits for its first message
+//   launcher ── config ── directory ── clone (A) ── ID maps ── planning ── builder ── init ── …
+//                                      └ mesh-sidecar: loads meanwhile, then waits for its first message
 //
-//   Starting the sidecar is the slowest part of a launch, so it happens as soon as the workload's user is
-//   known. The sidecar is cloned into a new user namespace, A, which the builder enters later. If planning
-//   fails, the sidecar is killed and the directory removed.
+//   Starting the sidecar is the slowest part of a launch, so it happens as soon as the workload's user is known. The sidecar is
+//   cloned into a new user namespace, A, which the builder enters later. If planning fails, the sidecar is killed and the
+//   directory removed.
 
 import CLinuxShims
 import Glibc
@@ -17,7 +17,7 @@ final class EarlyLaunch {
     private(set) var directory: InstanceDirectory?
     private(set) var sidecar: FirstSidecar?
 
-    /// - Parameter identity: nil for a sidecar without a user namespace.
+    /// Starts the first sidecar. `identity` is the ID mapping of its user namespace, or nil to run it without one.
     func start(
         in directory: InstanceDirectory, _ executable: String, _ identity: IdentityPlan?, logs: Bool
     ) throws(LaunchFailure) {
@@ -39,7 +39,7 @@ struct FirstSidecar {
     /// The file descriptor of the sidecar's user namespace, or -1 if the launch creates no namespaces.
     let userNamespace: Int32
 
-    /// - Parameter log: standard output and error; nil to keep the launcher's.
+    /// Spawns the sidecar. `log` receives its stdout and stderr; if nil, it inherits the launcher's.
     init(_ executable: String, _ identity: IdentityPlan?, log: Int32?) throws(LaunchFailure) {
         let (control, childControl) = try Packet.pair()
         self.control = control
@@ -74,7 +74,7 @@ struct FirstSidecar {
             throw error
         }
         processID = child
-        // In a virtual machine the scheduler would wake the child on this CPU even if another is idle.
+        // Move the child to another CPU, because in a virtual machine the scheduler would wake it on this one even if another is idle.
         mesh_keep_off_own_processor(child)
         Packet.send([0], to: gate)
     }

@@ -1,14 +1,14 @@
 import Glibc
 import Workloads
 
-/// The launcher's end of the FIFO for an `ExitNotice`.
+/// The launcher's end of the FIFO through which it reports the program's exit to the runner (`ExitNotice`).
 struct ExitNoticeWriter {
     let descriptor: Int32
 
-    /// Nil for a launch that no runner manages, and under a runner of an earlier release.
+    /// Opens the FIFO. Returns nil if the launch has no runner, or the runner is from an earlier release.
     init?() {
         guard let path = Directories.environment(ExitNotice.variableName) else { return nil }
-        // Opened for reading too, so that the notice waits in the FIFO while no runner is there.
+        // Open for reading too, so that the notice stays in the FIFO while no runner has it open.
         descriptor = open(path, O_RDWR | O_NONBLOCK | O_CLOEXEC | O_NOFOLLOW)
         guard descriptor >= 0 else { return nil }
     }

@@ -1,8 +1,8 @@
-// The host's sockets of a launch without a program. The launcher opens and closes them as its sidecar asks, since a sidecar may
-// open no port below 1024, and keeps them while the sidecar is replaced.
+// The host sockets of a gateway (a launch without a program). The launcher opens and closes them at the sidecar's request,
+// because a sidecar can't bind ports below 1024, and holds them open while the sidecar is replaced.
 //
-// `mesh forward` opens its sockets itself, and sends each by standard input with its line of `publish`. It gets a byte back for
-// each client that wasn't served, and the launch ends when it closes its end.
+// `mesh forward` opens its own sockets, and sends each over standard input with its `publish` entry. It receives one byte for
+// each client that wasn't served. The launch exits when `mesh forward` closes its end.
 
 import Glibc
 import Primitives
@@ -13,7 +13,7 @@ struct GatewayPorts {
     private var sockets: [(line: Publication, descriptor: Int32)]
     /// The socket to `mesh forward`; -1 for other launches.
     let channel: Int32
-    /// The file with the results of the last attempts, for the runner; nil unless this is a host's gateway.
+    /// The path of the file that reports the latest bind results to the runner; nil unless this is a host's gateway.
     private let file: String?
     private var tried: [GatewayPort] = []
     private var lines: [Publication] = []
@@ -28,7 +28,7 @@ struct GatewayPorts {
         if channel >= 0 { Descriptors.makeNonBlocking(channel) }
     }
 
-    /// Answers a sidecar that asks for the socket of a line.
+    /// Sends the sidecar the socket for a `publish` entry, binding it first if necessary, or reports why that failed.
     mutating func open(_ line: Publication, for sidecar: SidecarSupervision) {
         if let known = sockets.first(where: { $0.line.hasSocket(of: line) }) {
             return sidecar.send(.port(line, failure: 0), [known.descriptor])
@@ -42,12 +42,12 @@ struct GatewayPorts {
         sidecar.send(.port(line, failure: 0), [socket])
     }
 
-    /// Writes the results again, into a new instance directory.
+    /// Rewrites the file of bind results, after the instance directory has been recreated.
     mutating func rewriteFile() { note(tried) }
 
-    /// Closes the sockets of all other lines.
+    /// Closes all sockets except those of the `publish` entries in `lines`.
     ///
-    /// - Returns: whether a line has changed or gone.
+    /// - Returns: whether any previous entry was changed or removed.
     mutating func keep(_ lines: [Publication]) -> Bool {
         defer { self.lines = lines }
         note(tried.filter { lines.contains(where: $0.line.hasSocket) })
@@ -68,7 +68,7 @@ struct GatewayPorts {
 
     func tellForward() { if channel >= 0 { Packet.send([1], to: channel) } }
 
-    /// Takes the sockets that `mesh forward` has sent. False: it has ended.
+    /// Receives the sockets that `mesh forward` has sent, and passes them to the sidecar. Returns false if `mesh forward` has exited.
     mutating func takeForwarded(for sidecar: SidecarSupervision) -> Bool {
         while true {
             switch Packet.receive(from: channel) {

@@ -4,8 +4,8 @@ import Primitives
 import SystemIO
 import Workloads
 
-/// Keeps a guest's certificate valid by running `mesh join --file`, which does nothing unless a renewal is needed. The
-/// launcher itself never reads the token.
+/// Keeps the certificate of a guest (a container that has joined the domain) valid by running `mesh join --file`, which does
+/// nothing unless a renewal is needed. The launcher itself never reads the token.
 struct GuestRenewal {
     let tokenFile: String
     private let paths: MeshPaths
@@ -14,16 +14,16 @@ struct GuestRenewal {
     private(set) var next: UInt64 = 0
     private var process: pid_t?
     private var failures: UInt64 = 0
-    /// The earliest time of another attempt with the same input files.
+    /// The earliest time at which to retry if the input files haven't changed.
     private var retryAt: UInt64 = 0
-    /// The state of the command's input files at its last start.
+    /// The inode numbers and ctimes of the input files when `mesh join` was last started.
     private var stamps: [Int] = []
 
-    /// The removal of a manager waits for the guests to notice it, so the files are checked often.
+    /// How often to check the files, in nanoseconds. The interval is short because removing a manager host waits for guests to notice.
     private static let interval: UInt64 = 1_000_000_000
     private static let retryInterval: UInt64 = 5_000_000_000
 
-    /// Nil unless this launch is a guest's.
+    /// Returns nil if there is no guest token file, which means that the launch isn't running on a guest.
     init?(for workload: WorkloadName, _ paths: MeshPaths, _ programs: Programs) throws(LaunchFailure) {
         guard
             let file = GuestRenewal.namedFile
@@ -52,7 +52,7 @@ struct GuestRenewal {
         return CertificateLifetime(of: issuer)
     }
 
-    /// Joins before the node starts. A guest with a valid certificate starts even if no manager is up.
+    /// Joins the domain before the node starts, unless the certificate is still valid. In that case no manager needs to be reachable.
     mutating func joinIfNeeded() throws(LaunchFailure) {
         if let lifetime, WallTime.current() < lifetime.end { return }
         guard ChildProcess.wait(for: try start()) == 0 else {
@@ -70,7 +70,7 @@ struct GuestRenewal {
         process = try? start()
     }
 
-    /// - Returns: whether the child was the command.
+    /// Handles the exit of `child`, and returns whether it was the `mesh join` process.
     mutating func reaped(_ child: pid_t, status: Int32) -> Bool {
         guard child == process else { return false }
         process = nil
@@ -81,7 +81,8 @@ struct GuestRenewal {
 
     func cancel() { if let process { kill(process, SIGKILL) } }
 
-    /// A new token, a cancellation in the policy, or the removal of a manager can each require a renewal.
+    /// The inode numbers and ctimes of the token, policy and trust bundle. A new token, a cancellation in the policy or the
+    /// removal of a manager can each require a renewal.
     private var currentStamps: [Int] {
         [tokenFile, paths.policyFile, paths.trustBundleFile].flatMap { (path: String) -> [Int] in
             var status = stat()
@@ -93,7 +94,7 @@ struct GuestRenewal {
     private mutating func start() throws(LaunchFailure) -> pid_t {
         stamps = currentStamps
         return try Spawn.fork(command[0], parentDeathSignal: SIGKILL) { [command, paths] in
-            // Standard input and output belong to the program.
+            // Redirect stdin and stdout, because they belong to the workload's program.
             dup2(open("/dev/null", O_RDONLY), STDIN_FILENO)
             dup2(STDERR_FILENO, STDOUT_FILENO)
             ChildProcess.execute(

@@ -1,4 +1,4 @@
-// The signal state that the launcher found, which is the workload's.
+// The signal mask and ignored signals that the launcher inherited, which it passes on to the workload.
 
 import CLinuxShims
 import Glibc
@@ -7,7 +7,7 @@ struct InheritedSignals {
     let mask: sigset_t
     let ignored: sigset_t
 
-    /// Blocks every signal, so that each is read from a descriptor, and remembers how things stood.
+    /// Blocks all signals so that they can be read from a signalfd, and returns the previous signal state.
     static func takeOver() -> InheritedSignals {
         var all = sigset_t()
         var mask = sigset_t()
@@ -22,7 +22,7 @@ struct InheritedSignals {
                 sigaddset(&ignored, signal)
             }
         }
-        // With SIGCHLD ignored the kernel would reap children, and their statuses would be lost.
+        // Reset SIGCHLD: if it were ignored, the kernel would reap children and their exit statuses would be lost.
         signal(SIGCHLD, SIG_DFL)
         return InheritedSignals(mask: mask, ignored: ignored)
     }
@@ -38,7 +38,7 @@ struct InheritedSignals {
         return try checked(mesh_signal_descriptor(&all), "signalfd")
     }
 
-    /// For the workload, right before it is executed.
+    /// Restores the inherited signal state. The workload's process calls this just before exec.
     func restore() {
         var mask = mask
         var ignored = ignored

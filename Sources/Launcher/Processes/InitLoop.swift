@@ -19,14 +19,15 @@ struct InitLoop {
     private var direct = DirectSignals()
     /// Whether the workload has been asked to stop.
     private var isStopping = false
-    /// Set if the workload's program is process 1.
+    /// Handles default signal actions for the workload's program if it runs as PID 1; otherwise nil.
     private var processOne: ProcessOne?
     /// When to suggest `init: true` if the program, as PID 1, still hasn't exited.
     private var initHintAt: MonotonicTime?
     /// A service that exits successfully before this time has probably daemonized.
     private var daemonizeDeadline: MonotonicTime?
 
-    /// Shorter than the default stop timeout, after which init is killed.
+    /// How long after the stop signal to suggest `init: true`. This is shorter than the default stop timeout, after which init is
+    /// killed.
     private static let initHintSeconds: UInt64 = 8
 
     init(
@@ -58,7 +59,7 @@ struct InitLoop {
                 ([signals, channel] + gates + listeners + ordered.connections).map(Poll.Source.input)
                 + tables.map { Poll.Source($0, events: POLLPRI) }
             IdlePoll.wait(for: &polled, milliseconds: timeout())
-            // Signals are handled first, because a command may forward a signal that also arrived directly.
+            // Handle signals first, because a launcher command may forward a signal that also arrived directly.
             handleSignals(signals)
             if polled[1].isReady { handleLauncherCommand(signals) }
             for entry in polled[(2 + gates.count)...] where entry.isReady {
@@ -95,7 +96,8 @@ struct InitLoop {
                 reap()
             } else if follower?.take(signal) != true {
                 recordStopRequest(signal.number)
-                // The launcher doesn't pass on a terminal's signals.
+                // Record signals sent by processes, to detect forwarded duplicates. The launcher doesn't forward terminal
+                // signals, so handle those here.
                 if signal.code <= 0 {
                     direct.note(signal.number, at: MonotonicTime.current().nanoseconds)
                 } else if isInOurGroup {
@@ -151,13 +153,13 @@ struct InitLoop {
     private mutating func reap() {
         var status: Int32 = 0
         orphans.look(at: workload)
-        // The label can be read only until the process is reaped.
+        // Read the security label first, because it is unavailable once the process has been reaped.
         let label: SecurityModule.Label? = SecurityModule.label(of: workload)
         while true {
             let child = waitpid(-1, &status, WNOHANG | WUNTRACED | WCONTINUED)
             guard child > 0 else { return }
             guard child == workload else {
-                // A stopped child is left to its terminal.
+                // Ignore stop and continue events of other children, which their terminals handle.
                 if status & 0xFF != 0x7F, status != 0xFFFF { _ = ordered.ended(child, status) }
                 continue
             }
@@ -175,7 +177,7 @@ struct InitLoop {
         }
     }
 
-    /// A program reports a denial as "Permission denied", which suggests a wrong owner or mode.
+    /// Warns that AppArmor may have caused the failure, because the program's "Permission denied" suggests a wrong owner or mode.
     private func warnAboutProfile(_ label: SecurityModule.Label) {
         StandardStreams.printError(
             "\(orphans.program) ran under the host's AppArmor profile \(label.profile); "

@@ -1,7 +1,7 @@
-// The name under which init appears in the list of processes.
+// Sets the name under which init appears in process lists.
 //
-// Init takes a signal of its own as proof that the whole process group got it (`DirectSignals`). So a command that signals
-// launchers by their name or their options must not find init. One that finds the program by its words finds init, too.
+// Init treats a signal that it receives as proof that the whole process group received it (`DirectSignals`). So a command that
+// signals launchers by name or options must not match init. A command that matches the program's arguments also matches init.
 
 import CLinuxShims
 import Glibc
@@ -10,7 +10,7 @@ import SystemIO
 enum InitName {
     static let name = "init"
 
-    /// Replaces the launcher's command line by `init` and the words after `--`.
+    /// Replaces the command line inherited from the launcher with `init`, followed by the arguments after `--`.
     static func take() {
         let command = SystemText.arguments.drop { $0 != SystemText("--") }.dropFirst()
         _ = FileBytes.set("/proc/self/comm", to: name)

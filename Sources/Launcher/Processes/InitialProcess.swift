@@ -1,15 +1,15 @@
-// init: the first process of the workload's pid namespace.
+// Init: the first process of the workload's PID namespace.
 //
 // Theory of operation
 //
-//   Init sets up the mounts and starts the workload in the inner user namespace, B. It then reaps children
-//   and executes the launcher's commands (`InitLoop`). It receives SIGKILL when the launcher dies, and its
-//   exit kills every process in the namespace.
+//   Init sets up the mounts and starts the workload in the inner user namespace, B. It then reaps children and executes the
+//   launcher's commands (`InitLoop`). It receives SIGKILL when the launcher dies, and its exit kills every process in the
+//   namespace.
 //
-//   It also follows the host's changes (`HostFollower`), from a mount namespace without masks.
+//   Init also tracks changes to the host's files (`HostFollower`), from a mount namespace without masks.
 //
-//   It stays in the outer user namespace, A, where B's root has no privileges, and becomes non-dumpable
-//   before the workload starts. As PID 1 it is immune to stop signals.
+//   Init stays in the outer user namespace, A, where B's root has no privileges, and becomes non-dumpable before the workload
+//   starts. As PID 1 it is immune to stop signals.
 
 import CLinuxShims
 import Glibc
@@ -24,7 +24,7 @@ struct InitialProcess {
     let channel: Int32
     /// A pipe that yields a byte when the workload may start, or EOF if the launch is aborted.
     let start: Int32
-    /// The descriptor of `RunGate`, or -1.
+    /// The descriptor on which `RunGate` receives file events for /run, or -1.
     let fileEvents: Int32
 
     func run() -> Never {
@@ -47,7 +47,7 @@ struct InitialProcess {
             Packet.send(InitReport.failed(error.description).encoded(), to: channel)
             _exit(ExitCode.ownFailure)
         }
-        // Init's messages about the program go to the log, too.
+        // Redirect stderr, so that init's messages about the program also go to the program's log.
         if let stream = plan.output.last { dup2(stream, 2) }
         for descriptor in [start] + plan.handed + plan.output { close(descriptor) }
         SecurityModule.leaveGrantingProfile()
@@ -57,7 +57,9 @@ struct InitialProcess {
         loop.run()
     }
 
-    /// - Parameter parts: the mount namespaces of the plan's parts.
+    /// Forks the workload's first process, and returns its PID and the contexts for starting more programs.
+    ///
+    /// - Parameter parts: the mount namespaces of the programs in `plan.parts`.
     private func startWorkload(
         parts: [Int32]
     ) throws(LaunchFailure) -> (pid_t, ExecutionContext, [String: ExecutionContext]) {
@@ -90,7 +92,7 @@ struct InitialProcess {
         return (child, context, contexts)
     }
 
-    /// Forks the workload's first process into B. With several programs that is a placeholder, and never process 1.
+    /// Forks the workload's first process into the inner user namespace. With several programs it is a placeholder, and never PID 1.
     private func fork(_ body: () -> Never) throws(LaunchFailure) -> (pid_t, ProgramNamespace?) {
         if plan.configuration.programs.isEmpty, let tree = try tree() {
             let (child, namespace) = try ProgramNamespace.start(in: tree, user: nil, body)
@@ -105,7 +107,7 @@ struct InitialProcess {
         return (child, nil)
     }
 
-    /// Init's own tree, if the program of the workload's image is to be process 1.
+    /// Returns init's current mount tree if the program of the workload's image is to run as PID 1; otherwise nil.
     private func tree() throws(LaunchFailure) -> ProgramNamespace.Tree? {
         guard plan.isProcessOne, let image = plan.image else { return nil }
         return ProgramNamespace.Tree(image, mounts: try ProgramNamespace.own("mnt"))

@@ -1,5 +1,5 @@
-// The directory of one run: made before anything else is started, filled once the plan is whole, and removed after
-// everything has ended.
+// The runtime directory of a single launch. It is created before any process starts, populated once the plan is complete, and
+// deleted after all processes have exited.
 
 import Glibc
 import Primitives
@@ -8,20 +8,20 @@ import Workloads
 
 struct InstanceDirectory {
     static let launchName = "launch"
-    /// Where the files of an image are put together.
+    /// The name of the subdirectory on which an image's root file system is assembled.
     static let rootName = "root"
     static let hostNameName = "hostname"
 
     let path: String
-    /// Locked for as long as the launcher lives: an unlocked directory is a dead one's.
+    /// A file that stays locked until the launcher exits. An unlocked directory belongs to a dead launcher.
     private let lock: Int32
-    /// Where the sidecar writes what isn't for the workload's terminal.
+    /// The sidecar's log file, for messages that don't belong on the workload's terminal.
     private(set) var log: Int32
     let orders: OrderSocket
 
     init(_ instance: InstanceID, in paths: MeshPaths) throws(LaunchFailure) {
         path = paths.instanceDirectory(instance)
-        // Until the directory is locked, nobody may sweep.
+        // Hold the parent's lock until the new directory is locked, so that `sweep` doesn't delete it as abandoned.
         let gate = try InstanceDirectory.gate(paths)
         defer { close(gate) }
         try checked(mkdir(path, 0o700), "cannot create the directory \(path)") {
@@ -74,12 +74,12 @@ struct InstanceDirectory {
             }
     }
 
-    /// Replaces what is left of this directory. The sidecar then writes its own files, with the current config.
+    /// Deletes the remains of this directory and recreates it. The sidecar then rewrites its own files, using the current config.
     func renewed(_ plan: LaunchPlan) throws(LaunchFailure) -> InstanceDirectory {
         remove()
         let renewed = try InstanceDirectory(plan.instance, in: plan.paths)
         try renewed.fill(plan)
-        // Later sidecars get the log by the same descriptor.
+        // Keep the same descriptor number for the log, because later sidecars are started with it.
         dup2(renewed.log, log)
         _ = fcntl(log, F_SETFD, FD_CLOEXEC)
         for descriptor in [lock, orders.listener, renewed.log] { close(descriptor) }
@@ -88,7 +88,7 @@ struct InstanceDirectory {
         return result
     }
 
-    /// A lock that is held while a directory is made, and while dead ones are looked for.
+    /// Locks the parent of all instance directories. The lock is held while creating a directory or removing abandoned ones.
     private static func gate(_ paths: MeshPaths) throws(LaunchFailure) -> Int32 {
         let gate = try checked(
             open(paths.instancesDirectory, O_RDONLY | O_DIRECTORY | O_CLOEXEC),
@@ -107,13 +107,13 @@ struct InstanceDirectory {
         ]).encoded()
     }
 
-    /// The end of the sidecar's log, for an error that would otherwise vanish with the directory.
+    /// Returns the last lines of the sidecar's log for an error message, because the log is deleted with the directory.
     func logTail() -> String {
         guard let text = FileBytes.text(path + "/" + MeshPaths.sidecarLogName) else { return "" }
         return text.split(separator: "\n").suffix(5).map { "\n  \($0)" }.joined()
     }
 
-    /// Tells `mesh` that the program has exited, although the launch and its sidecar are still there.
+    /// Creates a marker file that tells `mesh` that the program has exited, although the launcher and its sidecar are still running.
     func markDraining() { try? FileBytes.overwrite(path + "/" + MeshPaths.drainingName, with: []) }
 
     func remove() { _ = try? removeTree(path) }

@@ -1,20 +1,20 @@
-// Stopping with the workload, and giving the terminal back.
+// Shell job control: suspends the launcher when the workload is suspended, and restores the terminal's foreground group.
 
 import CLinuxShims
 import Glibc
 import SystemIO
 
 enum JobControl {
-    /// Stops the launcher, so that the shell sees its job stop, until somebody continues it.
+    /// Suspends the launcher until it is continued, so that the shell sees its job as stopped.
     ///
-    /// `fg` continues the whole group. But the program may also be continued alone, or end, and a stopped
-    /// launcher would never know: so a child watches init's socket meanwhile.
+    /// `fg` continues the whole process group. But the program may also be continued individually or exit, which a stopped
+    /// launcher wouldn't notice. So a child process watches init's socket and wakes the launcher.
     ///
-    /// - Parameter channel: becomes readable when the program goes on, or ends.
+    /// - Parameter channel: becomes readable when the program continues or exits.
     static func stop(with signal: Int32, until channel: Int32) {
         let launcher = getpid()
         let watcher: pid_t? = ChildProcess.fork(parentDeathSignal: SIGKILL) {
-            // Out of the group: what continues or kills the group isn't for the watcher.
+            // Leave the process group, so that signals that continue or kill the group don't affect the watcher.
             setpgid(0, 0)
             while Poll.wait(for: .input(channel)) != .ready {}
             kill(launcher, SIGCONT)
@@ -27,18 +27,18 @@ enum JobControl {
     private static func suspend(with signal: Int32) {
         var former = sigaction()
         sigaction(signal, nil, &former)
-        // An ignored signal wouldn't stop anything.
+        // Use SIGSTOP if the signal is ignored, because an ignored signal wouldn't stop the launcher.
         let isIgnored = unsafeBitCast(former.__sigaction_handler.sa_handler, to: Int.self) == 1
         let stop = isIgnored ? SIGSTOP : signal
         var set = InheritedSignals.set(of: stop)
         kill(getpid(), stop)
         sigprocmask(SIG_UNBLOCK, &set, nil)
-        // Stopped here.
+        // The unblocked signal has stopped the process. Execution resumes here after SIGCONT.
         sigprocmask(SIG_BLOCK, &set, nil)
     }
 
-    /// Makes the launcher's group the terminal's foreground again, where a shell inside had made its own so
-    /// and is gone: a group inside a pid namespace can't be named from within, so it couldn't do that.
+    /// Restores the launcher's process group as the terminal's foreground group, if a shell in the workload took the terminal and
+    /// has exited. The shell couldn't restore it, because the launcher's group has no ID inside the PID namespace.
     static func takeTerminalBack() {
         let terminal = open("/dev/tty", O_RDWR | O_CLOEXEC | O_NOCTTY)
         guard terminal >= 0 else { return }
@@ -47,7 +47,7 @@ enum JobControl {
         guard foreground > 0, foreground != getpgrp(), kill(-foreground, 0) < 0, errno == ESRCH else {
             return
         }
-        // SIGTTOU is blocked, as every signal is, so a background group may do this.
+        // A background group may call tcsetpgrp here, because SIGTTOU is blocked along with all other signals.
         tcsetpgrp(terminal, getpgrp())
     }
 }

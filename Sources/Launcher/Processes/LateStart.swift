@@ -1,4 +1,4 @@
-// Looks at the processes of a launch that takes too long. A timeout alone names no cause.
+// Diagnoses a launch that is taking too long by inspecting its processes, because a timeout alone doesn't reveal the cause.
 
 import Glibc
 import SystemIO
@@ -18,16 +18,17 @@ struct LateStart {
         case fail(String, observation: String)
     }
 
-    /// How often the timeout has passed.
+    /// The number of times that the start timeout has expired.
     private var waits: UInt64 = 0
 
     private static let waitsMaximum: UInt64 = 10
 
-    /// The launch goes on while a process is ready to run, or the host is too busy to judge. The first wait is reported.
+    /// Decides whether to keep waiting after a timeout. Waiting continues, up to a limit, while a process is runnable or the host
+    /// is too busy to tell. The first extension is reported.
     mutating func review(_ step: Step, of processes: [pid_t], _ plan: LaunchPlan) -> Verdict {
         waits += 1
         let after: String = "after \(waits * Supervisor.startTimeout / 1_000_000_000) s"
-        // Filling a volume takes as long as the disk needs.
+        // Populating a volume has no time limit, because it depends on the disk's speed.
         if step == .files,
             plan.image?.hasManagedVolumes == true || plan.parts.contains(where: \.image.hasManagedVolumes)
         {

@@ -14,9 +14,9 @@ import SystemIO
 import Workloads
 
 final class LaunchShutdown {
-    /// How long a sidecar may take to close its flows and records, or to report its progress, in nanoseconds.
+    /// How long a sidecar may take to close its connections and records, or to report its progress, in nanoseconds.
     static let timeout: UInt64 = 3_000_000_000
-    /// A drain that lasts this long is mentioned on standard error, in nanoseconds.
+    /// How long a drain may last before it is reported on standard error, in nanoseconds.
     private static let noticeDelay: UInt64 = 1_000_000_000
 
     private let supervisor: Supervisor
@@ -41,7 +41,7 @@ final class LaunchShutdown {
         let exceeded = supervisor.finishLog(outcome)
         supervisor.closeListeners()
         supervisor.sidecar.finish(waitStatus)
-        // Ctrl-C must reach this process during a drain.
+        // Reclaim the terminal, so that Ctrl-C reaches this process while the sidecar drains.
         JobControl.takeTerminalBack()
         supervisor.cleanUpAfterStart(isExiting: true)
         reapAll()
@@ -78,7 +78,7 @@ final class LaunchShutdown {
         }
     }
 
-    // MARK: Waiting
+    // MARK: Waiting for child processes
 
     private func reapAll() {
         if supervisor.sidecar.processID == 0 { stopAdoptedNode() }
@@ -130,7 +130,8 @@ final class LaunchShutdown {
                 + "delivered; the affected connections were reset")
     }
 
-    /// Process 1 of a container adopts the node, and would wait for it. The node can't outlive that process anyway.
+    /// Stops the node if the launcher is PID 1 of a container, where it has adopted the node and would otherwise wait for it. The
+    /// node can't outlive PID 1 anyway.
     private func stopAdoptedNode() {
         guard supervisor.launcher == 1, let node = NodeStart.answering(supervisor.plan.paths.topicsSocket),
             node > 1
@@ -141,7 +142,8 @@ final class LaunchShutdown {
     private func handleSignals() {
         var signal = mesh_signal()
         while mesh_read_signal(supervisor.signalDescriptor, &signal) == 0 {
-            // A runner that asks for a replacement grants the stop timeout, and signals again after it.
+            // Keep draining if the runner's signal requests a replacement: the runner allows the stop timeout, and signals again
+            // after it.
             let isLeaving: Bool = signal.code == -1 && signal.value == LaunchProtocolLevel.leaveValue
             guard [SIGINT, SIGTERM, SIGHUP, SIGQUIT].contains(signal.number), !isLeaving,
                 !supervisor.signals.ignores(signal.number)
@@ -167,7 +169,7 @@ final class LaunchShutdown {
         case .draining(let bytes): handleDrainProgress(bytes)
         case .undelivered(let text): StandardStreams.printError(text)
         case .refused(let what): supervisor.refusals.tell(what)
-        // A short program's first frame may be seen only after its exit.
+        // Start the network stack even now, because a short-lived program's first packet may be seen only after it has exited.
         case .startStack: supervisor.sidecar.start(.stack, descriptors, launcher: supervisor.launcher)
         case .endStack: supervisor.sidecar.children.end(.stack)
         case .endState: supervisor.sidecar.children.end(.state)

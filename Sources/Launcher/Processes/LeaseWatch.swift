@@ -1,8 +1,8 @@
-// Ends a launch when the lease of its service is over.
+// Kills the launch when its service's lease expires.
 //
-// A timer of the kernel kills the launcher at the deadline, and init and all programs die with it. That needs no process of
-// mesh to be scheduled: it holds while the runner is dead or the launcher is stopped, and counts the time in which the host
-// was suspended. The launcher only moves the timer on, whenever the runner has written a later deadline.
+// A kernel timer kills the launcher at the deadline, and init and all programs die with it. No mesh process has to be scheduled
+// for that, so it works while the runner is dead or the launcher is stopped, and it includes time during which the host was
+// suspended. The launcher only resets the timer whenever the runner writes a later deadline.
 
 import CLinuxShims
 import Glibc
@@ -16,13 +16,13 @@ struct LeaseWatch {
     private let path: String
     private var deadline: UInt64?
 
-    /// Nil for a launch without a lease.
+    /// Returns nil if the launch has no lease.
     init?() {
         guard let path = Directories.environment(LeaseFile.variableName) else { return nil }
         self.path = path
     }
 
-    /// - Returns: whether the timer is set, and has yet to run out.
+    /// Rereads the lease file if due, and updates the kill timer. Returns whether the timer is set and hasn't expired.
     @discardableResult
     mutating func act(at now: UInt64) -> Bool {
         if now >= next {

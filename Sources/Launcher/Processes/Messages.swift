@@ -3,21 +3,22 @@
 import Primitives
 import Workloads
 
-/// From the builder to the launcher.
+/// A message from the builder process to the launcher.
 enum BuilderReport: Equatable {
-    /// Descriptors beside it: W, M (veth only), TAP (where there is one).
+    /// The networks are ready. Carries descriptors for the workload's namespace, the mesh-side namespace (veth only) and the TAP
+    /// (if any).
     case network(SidecarNetwork)
-    /// Comes with a netlink socket of M, by which calls can be held there.
+    /// Carries a netlink socket of the mesh-side network namespace, used to queue the workload's connection attempts there.
     case dials
-    /// Comes with such a socket of W.
+    /// Carries a netlink socket of the workload's network namespace, used to queue packets there.
     case packets
     case initial(processID: Int32)
     case failed(String)
 }
 
-/// From init, and from the workload's process before its exec, to the launcher.
+/// A message to the launcher from init, or from the workload's process before its exec.
 enum InitReport: Equatable {
-    /// Sent by the workload's process itself, so that the kernel tells the launcher its number.
+    /// The workload's process is ready to exec. That process sends this itself, so that the kernel tells the launcher its PID.
     case prepared
     case failed(String)
     case notExecuted(code: Int32)
@@ -26,15 +27,15 @@ enum InitReport: Equatable {
     case ended(waitStatus: Int32)
 }
 
-/// From the launcher to init.
+/// A command from the launcher to init.
 enum InitOrder: Equatable {
-    /// Somebody sent this to the launcher, with a value where sigqueue(3) gave one.
+    /// Forward a signal that the launcher received. `value` is set if the signal was sent with sigqueue(3).
     case forward(signal: Int32, value: Int64?)
-    /// The terminal is gone, and the launcher alone was told, as leader of its session.
+    /// The terminal has hung up, and only the launcher received the signal, because it is the session leader.
     case hangUp(signal: Int32)
-    /// Comes with the connection of a client that may order programs.
+    /// Carries the connection of a client that is authorized to start programs in the workload.
     case serve
-    /// The launcher has made files again that the workload has mounted.
+    /// Update the workload's mounts, because the launcher has recreated files that are mounted there.
     case followHost
 }
 

@@ -1,14 +1,15 @@
-// The host's mesh-node, started where it doesn't run.
+// Starts the host's mesh-node if it isn't running.
 //
 // Theory of operation
 //
-//   A launch looks for it once, and its sidecar says from then on when it finds none (`needsNode`), also while
-//   the launch is still under way: a node may end at any moment. Nobody waits for one that was started; the
-//   sidecar tries again until it answers. Several that are started at once become one, by their lock.
+//   A launch checks for the node once. After that its sidecar reports when the node is missing (`needsNode`), even during
+//   startup, because a node may exit at any time. The launcher doesn't wait for a new node; the sidecar retries until it
+//   responds. If several nodes start concurrently, a lock lets only one survive.
 //
-//   All launches of a user share it, so it gets nothing of the one that started it: neither its variables (OwnEnvironment) nor
-//   its limits, priority and processors. Some of those only root could raise again; a later launch that has better ones replaces
-//   the node, a few times at most. A unit's node is left alone, since the next one would get the same limits.
+//   All of a user's launches share the node, so it inherits nothing from the launch that started it: neither environment
+//   (`OwnEnvironment`) nor limits, priority or CPU affinity. Only root can raise some of these again, so a later launch with
+//   better values replaces the node, a few times at most. A node run by a systemd unit isn't replaced, because its successor
+//   would get the same limits.
 
 import CLinuxShims
 import Glibc
@@ -18,7 +19,9 @@ import SystemIO
 import Workloads
 
 enum NodeStart {
-    /// - Parameter mayReplace: whether a running node with lower limits is ended. Only the start of a launch asks for that.
+    /// Starts the node unless one is running.
+    ///
+    /// - Parameter mayReplace: whether to replace a running node that has lower resource limits. Only a starting launch sets this.
     static func ensure(_ paths: MeshPaths, programs: Programs, mayReplace: Bool = false) throws(LaunchFailure)
     {
         if let node = answering(paths.topicsSocket) {
@@ -27,7 +30,7 @@ enum NodeStart {
             else { return }
             end(node, paths)
         }
-        // The node that all users share is started again by its unit.
+        // Don't start the system-wide node, because systemd restarts it.
         if SystemNode.serves(paths) { return }
         try refuseReadOnly(paths.state, "state", "MESH_STATE_DIR")
         try refuseReadOnly(paths.runtime, "runtime", "MESH_RUNTIME_DIR")
@@ -50,7 +53,7 @@ enum NodeStart {
         try ensure(paths, programs: try Programs.beside())
     }
 
-    /// For a caller that polls every two milliseconds: a node that has ended meanwhile is started again, now and then.
+    /// Periodically restarts the node if it has exited. Intended for a caller that polls every 2 ms, passing its attempt count.
     static func again(_ attempt: Int, _ paths: MeshPaths) throws(LaunchFailure) {
         let interval = Int(Limits.nodeRequestDelay.milliseconds)
         guard attempt % interval == 0 else { return }
@@ -60,7 +63,7 @@ enum NodeStart {
         try ensure(paths, programs: try Programs.beside())
     }
 
-    /// Why the last node that a launch started can't serve, as it said before it had a log.
+    /// Returns the last error that a node printed before its log was open, or nil if there is none or a node is running.
     static func lastError(_ paths: MeshPaths) -> String? {
         guard answering(paths.topicsSocket) == nil,
             let text = FileBytes.read(errorFile(paths), limit: Limits.logLineBytesMaximum)
@@ -71,9 +74,9 @@ enum NodeStart {
 
     private static func errorFile(_ paths: MeshPaths) -> String { paths.runtime + "/node.complaint" }
 
-    /// The process that listens there; 0 where it can't be said. Nil where nobody does.
+    /// Returns the PID of the process that listens on the socket at `path`, 0 if its PID is unknown, or nil if nothing listens.
     static func answering(_ path: String) -> pid_t? {
-        // EAGAIN: it listens, and its queue is full.
+        // EAGAIN means that a process is listening, but its backlog is full.
         guard let socket = Socket.connected(to: path, isBlocking: false) else {
             return errno == EAGAIN ? 0 : nil
         }
@@ -82,7 +85,7 @@ enum NodeStart {
         return peer.process
     }
 
-    /// Otherwise only the node would notice a read-only disk, and it couldn't write its log.
+    /// Throws if `directory` isn't writable. Otherwise only the node would notice, and it couldn't write the error to its log.
     private static func refuseReadOnly(
         _ directory: String, _ what: String, _ variable: String
     ) throws(LaunchFailure) {
@@ -96,7 +99,7 @@ enum NodeStart {
 // MARK: - Limits and priority
 
 extension NodeStart {
-    /// The limits and priority for a process that serves all launches.
+    /// The desired resource limits and priority for a daemon that serves all launches.
     static let wanted = mesh_standing(
         open_files: UInt64(Limits.nodeOpenFiles), address_space: .max, data: .max, file_size: .max,
         processor_seconds: .max, processes: .max, nice: 0)
@@ -118,9 +121,10 @@ extension NodeStart {
     private static let replacementsMaximum: Int = 3
     private static let replacementPeriodSeconds: Int = 3_600
 
-    /// Counts a replacement by one byte in a file. Launches whose limits differ in both directions would otherwise take turns.
+    /// Records a node replacement by appending a byte to a file. Without a limit, launches that each have some better limit would
+    /// keep replacing the node.
     ///
-    /// - Returns: false if too many have happened without a quiet period, or can't be counted.
+    /// - Returns: false if there have been too many recent replacements, or the count can't be updated.
     private static func countReplacement(_ paths: MeshPaths) -> Bool {
         let file: Int32 = open(
             paths.runtime + "/node.replaced", O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0o600)
@@ -134,7 +138,7 @@ extension NodeStart {
         return status.st_size < replacementsMaximum && FileBytes.write([0], to: file)
     }
 
-    /// As `mesh node stop` does. Workloads that run don't notice, and launches under way find the next one.
+    /// Stops the node, as `mesh node stop` does. Running workloads are unaffected, and launches in progress use the next node.
     private static func end(_ node: pid_t, _ paths: MeshPaths) {
         guard kill(node, SIGTERM) == 0 else { return }
         for _ in 0..<Limits.nodeEndMilliseconds where answering(paths.topicsSocket) == node { usleep(1_000) }

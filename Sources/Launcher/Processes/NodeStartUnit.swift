@@ -1,5 +1,5 @@
-// The node as a unit of systemd's, where it is installed: so it is in nobody's control group but its own, and no
-// limit or end of the service that happened to be first is the node's.
+// Starts the node as a systemd unit if one is installed. The node then has its own cgroup, so it isn't affected by the limits or
+// the termination of whichever service happened to start it.
 
 import Glibc
 import Workloads
@@ -7,8 +7,8 @@ import Workloads
 enum NodeStartUnit {
     private static let name = "mesh-node.service"
 
-    /// The unit runs without mesh's variables, so it can't be the node of other directories, or of a test. The runner names
-    /// the usual directories to its children, which makes them no others.
+    /// Whether the unit can serve this launch. The unit runs without mesh's environment variables, so it can't serve custom
+    /// directories or a test. Variables that only repeat the default directories, as the runner's do, are fine.
     private static var isResponsible: Bool {
         let account: Account = .current()
         let unset = (MeshPaths.ownVariables + MeshPaths.sessionVariables).map { ($0, "") }
@@ -19,7 +19,7 @@ enum NodeStartUnit {
                 == Directories.paths(for: account, overrides: Dictionary(uniqueKeysWithValues: unset))
     }
 
-    /// Whether the unit is installed and responsible, and its service manager runs.
+    /// Whether the unit is installed and can serve this launch, and systemd is running.
     static var isAvailable: Bool {
         let isRoot: Bool = geteuid() == 0
         let session: String = Directories.environment("XDG_RUNTIME_DIR") ?? ""
@@ -28,7 +28,7 @@ enum NodeStartUnit {
             && directories(isRoot ? "system" : "user").contains { Directories.exists("\($0)/\(name)") }
     }
 
-    /// - Returns: whether the service manager has started it; where not, somebody else must.
+    /// Asks systemd to start the node. Returns false if that failed, in which case the caller must start it directly.
     static func start() -> Bool {
         let isRoot = geteuid() == 0
         guard isAvailable, case .found(let systemctl) = Programs.search(SystemText("systemctl")) else {

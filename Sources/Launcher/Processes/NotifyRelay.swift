@@ -1,5 +1,5 @@
-// sd_notify(3) for a workload that can't reach the service manager's socket, and whose process id the
-// service manager wouldn't know: the launcher is the service's main process, and speaks for it.
+// Relays sd_notify(3) messages for the workload, which can't reach the service manager's socket and whose PID the manager doesn't
+// know. The launcher is the service's main process, and sends the messages on its behalf.
 
 import CLinuxShims
 import Glibc
@@ -12,7 +12,7 @@ struct NotifyRelay {
     let socket: Int32
     private let manager: String
 
-    /// Listens in the workload's stead.
+    /// Binds the socket that the workload uses in place of the service manager's.
     init(_ plan: NotifyPlan) throws(LaunchFailure) {
         manager = plan.manager
         socket = try checked(
@@ -21,8 +21,8 @@ struct NotifyRelay {
         )
     }
 
-    /// Passes on what has arrived. A datagram that can't be passed on is lost, as it would be if the
-    /// service manager's queue were full.
+    /// Forwards all pending messages. A datagram that can't be forwarded is dropped, as it would be if the service manager's
+    /// queue were full.
     func relay() {
         var descriptors = [Int32](repeating: -1, count: MESH_DESCRIPTORS_MAXIMUM)
         var buffer = [UInt8](repeating: 0, count: NotifyRelay.bytesMaximum)
@@ -37,12 +37,12 @@ struct NotifyRelay {
             if !text.isEmpty, let address = UnixAddress(manager) {
                 Socket.sendDatagram(Array(text.utf8), by: socket, to: address)
             }
-            // Only now: whoever waits for a barrier sees it fall when its descriptor is closed.
+            // Close the descriptors only after forwarding, because closing one releases a sender that is waiting on a barrier.
             for descriptor in descriptors.prefix(count) { close(descriptor) }
         }
     }
 
-    /// Without the lines that are about process ids and descriptors of the workload.
+    /// Returns `text` without the lines that refer to the workload's PIDs or file descriptors.
     static func filtered(_ text: String) -> String {
         let withheld = ["MAINPID=", "MAINPIDFDID=", "FDSTORE=", "FDSTOREREMOVE=", "FDNAME=", "BARRIER="]
         return text.split(separator: "\n").filter { line in !withheld.contains { line.hasPrefix($0) } }
@@ -55,7 +55,7 @@ struct UnixAddress: SocketAddressable {
     private var address = sockaddr_un()
     private let size: socklen_t
 
-    /// Nil where the name is too long.
+    /// Returns nil if `name` is empty or too long for a socket address.
     init?(_ name: String) {
         var bytes = Array(name.utf8)
         let capacity = MemoryLayout.size(ofValue: address.sun_path)

@@ -4,10 +4,11 @@ import SystemIO
 import Workloads
 
 extension OpenInput {
-    /// Opens the input that the order asks for. The launcher keeps the other end open until it exits, and never writes to it.
+    /// Opens the terminal or pipe that the deployment order requests as the program's stdin. The launcher holds the other end
+    /// open until it exits, and never writes to it.
     ///
-    /// - Parameter program: empty in a workload with a single program.
-    /// - Returns: nil if the program has no such input.
+    /// - Parameter program: the program's name, or empty in a single-program workload.
+    /// - Returns: nil if no such input is requested.
     static func descriptor(for program: String) throws(LaunchFailure) -> Int32? {
         switch Directories.environment(variableName).flatMap({ OpenInput(of: program, in: $0) }) {
         case nil: return nil

@@ -1,5 +1,5 @@
-// Processes that are still there when the program ends by itself, and end with it. Most are a server that has put
-// itself into the background, as it does unless it is told otherwise.
+// Warns about processes that are still running when the program exits on its own, and are killed with it. Most are servers that
+// daemonize by default.
 
 import Glibc
 import SystemIO
@@ -7,16 +7,16 @@ import SystemIO
 struct OrphanedProcesses {
     struct Process {
         let name: String
-        /// The process has a session of its own, as a daemon has.
+        /// Whether the process has its own session, as a daemon does.
         var isDetached = false
-        /// The process runs, or waits for a disk.
+        /// Whether the process is running or waiting for disk I/O (state R or D).
         var isBusy = false
     }
 
-    /// Processes that are just ending get time: until all have slept for `quiet` checks, and `most` checks in all. The pause
-    /// between two checks is in microseconds.
+    /// The grace period for processes that are about to exit. Polling stops once all have been idle for `quiet` checks, or after
+    /// `most` checks. `pause` is the time between checks, in microseconds.
     private static let grace: (pause: useconds_t, quiet: Int, most: Int) = (5_000, 10, 400)
-    /// Started on demand for another program, and not missed after its end.
+    /// Helper daemons that are started on demand, and so cause no warning when they are killed.
     private static let helpers: Set<String> = [
         "ssh-agent", "gpg-agent", "dirmngr", "scdaemon", "keyboxd", "dbus-daemon", "dbus-launch",
         "git-credential-",
@@ -24,12 +24,12 @@ struct OrphanedProcesses {
 
     /// The base name of the command.
     let program: String
-    /// The program is a helper that has executed another one, as `ssh-agent COMMAND` does.
+    /// Whether the program is a helper daemon that has executed another command, as `ssh-agent COMMAND` does.
     private var isWrapper = false
 
     init(program: String) { self.program = program.split(separator: "/").last.map(String.init) ?? program }
 
-    /// Called before the program's process may be reaped.
+    /// Records whether the program's process has executed another command. Must be called before that process is reaped.
     mutating func look(at process: pid_t) {
         guard OrphanedProcesses.helpers.contains(program), let name = FileBytes.text("/proc/\(process)/comm")
         else {
@@ -38,9 +38,9 @@ struct OrphanedProcesses {
         isWrapper = name != program + "\n"
     }
 
-    /// Says on standard error what ends, and how to keep it. Called by init, whose /proc is the workload's.
+    /// Prints which processes will be killed, and how to keep them running. Called by init, whose /proc lists the workload's processes.
     ///
-    /// - Parameter sessions: of programs that somebody else has started there.
+    /// - Parameter sessions: the sessions of separately started programs, which are ignored.
     func warn(besides sessions: Set<pid_t>) {
         var processes = missed(of: OrphanedProcesses.living(besides: sessions))
         var quiet = 0
@@ -66,14 +66,14 @@ struct OrphanedProcesses {
             + "main process exits; \(advice(processes))"
     }
 
-    /// For a service that was process 1, and has ended well at once.
+    /// The warning for a service that ran as PID 1 and exited successfully right after starting.
     var textForEarlyEnd: String {
         "\(program) exited immediately, which stopped all its processes; if it starts a daemon, "
             + "keep the daemon in the foreground"
             + (OrphanedProcesses.foreground[program].map { ": \($0)" } ?? "")
     }
 
-    /// A shell's background job is in the foreground already, as far as its own options go.
+    /// Returns advice on keeping `processes` running. A shell's background job isn't a daemon, so a foreground option wouldn't help it.
     private func advice(_ processes: [Process]) -> String {
         let daemons = processes.filter {
             $0.isDetached || $0.name == program && OrphanedProcesses.foreground[program] != nil
@@ -90,20 +90,20 @@ struct OrphanedProcesses {
         return "to keep \(first) running, start it in the foreground"
     }
 
-    /// This namespace's processes but init, which asks, and those that have ended.
+    /// Returns the live processes of this PID namespace, except init (the caller) and those in `sessions`.
     private static func living(besides sessions: Set<pid_t>) -> [Process] {
         FileBytes.names(in: "/proc").compactMap { pid_t($0) }.sorted().filter { $0 != getpid() }.compactMap {
             process in
             guard let status = ProcessStatus(of: process), !"ZX".utf8.contains(status.state),
                 status.session.map(sessions.contains) != true
             else { return nil }
-            // The launcher's session has no number in this namespace.
+            // Session 0 is the launcher's session, which has no ID in this PID namespace.
             return Process(
                 name: status.name, isDetached: status.session != 0, isBusy: "RD".utf8.contains(status.state))
         }
     }
 
-    /// The option that keeps a server in the foreground, by the name of its process.
+    /// How to keep each well-known server in the foreground, keyed by process name.
     private static let foreground = [
         "apache2": "apache2 -DFOREGROUND", "apachectl": "apachectl -DFOREGROUND", "chronyd": "chronyd -d",
         "cron": "cron -f", "crond": "crond -n", "dnsmasq": "dnsmasq --keep-in-foreground",

@@ -10,7 +10,7 @@ enum Outcome {
 }
 
 extension LaunchFailure {
-    /// The workload's process has reported that its program can't be executed.
+    /// Creates the error for a program whose exec failed with the errno `code`.
     init(executing command: SystemText, code: Int32) {
         self.init(
             "cannot execute \(command): \(denialText(code))",

@@ -1,19 +1,19 @@
-// The program's process id.
+// Chooses the PID of the workload's program.
 //
-// A namespace counts from 1 again, so each run of a program would have the same id: a server that crashed finds its
-// own in its pidfile and takes itself for running, and several JVMs want the same file of /tmp/hsperfdata_*.
+// A new PID namespace starts counting at 1, so every run would get the same PID. A server that had crashed would then find its
+// own PID in its PID file and assume that it is already running, and several JVMs would use the same file in /tmp/hsperfdata_*.
 
 import Glibc
 import SystemIO
 
 enum ProcessIDs {
-    /// The launcher has a smaller pid only inside a container, where pids repeat as well.
+    /// The launcher's PID is reused only if it exceeds this. Lower PIDs occur only inside containers, where they also repeat.
     private static let ordinary: pid_t = 300
     /// The pid limit that every kernel supports.
     private static let defaultPIDMax: Int32 = 32_768
 
-    /// Gives the next process of this namespace the launcher's own pid, which no other launch has meanwhile. So a pidfile even
-    /// leads to the launcher from outside, which passes signals on. Where the kernel can't, ids stay as they are.
+    /// Makes the next process in this PID namespace get the launcher's PID, which is unique among running launches. From outside,
+    /// the program's PID file then refers to the launcher, which forwards signals. Does nothing if the kernel lacks support.
     static func begin(launcher: pid_t) {
         let number = launcher > ordinary ? launcher : .random(in: ordinary..<defaultPIDMax)
         _ = FileBytes.set("/proc/sys/kernel/ns_last_pid", to: "\(number - 1)")

@@ -1,12 +1,12 @@
-// An image's program as process 1 of a pid namespace below init's, and the signals that init sends to it.
+// Emulates default signal actions for an image's program that runs as PID 1 of a namespace nested in init's.
 //
 // Theory of operation
 //
-//   The kernel drops a signal for which process 1 has no handler, so `sleep` would outlast every stop timeout. Init looks at
-//   the program's signal masks first. If the default action is due, init causes it by SIGKILL or SIGSTOP, and reports the end
-//   as one by the first signal.
+//   The kernel drops signals for which PID 1 has no handler, so `sleep` would outlast every stop timeout. Init therefore checks
+//   the program's signal masks first. If the default action applies, init sends SIGKILL or SIGSTOP instead, and reports the exit
+//   as caused by the original signal.
 //
-//   Init never looks again after it has sent a signal: a program may remove its handler, and then save its data.
+//   Init doesn't check again after sending a signal, because a program may remove its handler and then save its data.
 
 import CLinuxShims
 import Glibc
@@ -15,22 +15,23 @@ import Workloads
 
 struct ProcessOne {
     let process: pid_t
-    /// The signal for which init has killed the program.
+    /// The original signal, if init has killed the program with SIGKILL in its place.
     private var fatalSignal: Int32?
 
     private static let pauseMicroseconds: useconds_t = 2_000
-    /// Readings of a program that blocks the signal and never sleeps.
+    /// The maximum number of times to read the signal masks of a program that blocks the signal and never sleeps.
     private static let readingsMaximum = 50
-    /// Readings of a program that blocks the signal and sleeps. A shell that forks without a pause passes two.
+    /// How often the program must be seen sleeping with the signal blocked to count as waiting for it. Two is too few for a shell
+    /// that forks continuously.
     private static let sleepsMinimum = 8
-    /// Readings until a program has stopped: a second.
+    /// The maximum number of checks while waiting for the program to stop, which add up to one second.
     private static let stopReadingsMaximum = 500
 
     init(_ process: pid_t) { self.process = process }
 
-    /// Does for a signal what the kernel does for other processes without a handler.
+    /// Terminates or stops the program if it has no handler for `signal`, as the kernel does for other processes.
     ///
-    /// - Returns: false if the signal is for the program to handle.
+    /// - Returns: false if the signal should be delivered to the program instead.
     @discardableResult
     mutating func takeDefaultAction(of signal: Int32) -> Bool {
         let ends: Bool = SignalRoute.endsByDefault(signal) && ![0, SIGKILL, SIGSTOP].contains(signal)
@@ -40,12 +41,13 @@ struct ProcessOne {
         return true
     }
 
-    /// The wait status that the program would have as any other process.
+    /// Returns the wait status that the program would have had if it weren't PID 1.
     func status(_ waitStatus: Int32) -> Int32 {
         WaitStatus(raw: waitStatus) == .killed(signal: SIGKILL) ? fatalSignal ?? waitStatus : waitStatus
     }
 
-    /// A shell blocks all signals while it forks, so only a program that keeps sleeping with the signal blocked waits for it.
+    /// Returns whether the program neither handles nor waits for `signal`. A shell blocks all signals while it forks, so a
+    /// blocked signal counts as awaited only if the program keeps sleeping.
     private func isUnhandled(_ signal: Int32) -> Bool {
         var sleeps = 0
         for _ in 0..<ProcessOne.readingsMaximum where sleeps < ProcessOne.sleepsMinimum {
@@ -57,7 +59,8 @@ struct ProcessOne {
         return false
     }
 
-    /// The masks are empty while a program is in sigtimedwait(2), as tini is. A stop takes it out of that call.
+    /// Stops the program and checks its masks again. They appear empty during sigtimedwait(2), as used by tini, and stopping
+    /// interrupts that call.
     private func isUnhandledWhenStopped(_ signal: Int32) -> Bool {
         kill(process, SIGSTOP)
         for _ in 0..<ProcessOne.stopReadingsMaximum {
@@ -81,12 +84,12 @@ struct ProcessOne {
 package struct SignalMasks: Equatable, Sendable {
     private let state: Character
     private let blocked: UInt64
-    /// Caught or ignored.
+    /// The mask of signals that are caught or ignored.
     private let handled: UInt64
 
-    /// Nil for a process that has ended.
+    /// Parses the contents of /proc/PID/status. Returns nil if the process has exited.
     package init?(status: String) {
-        // The first line has the program's name, in which the kernel escapes line ends.
+        // Splitting into lines is safe, because the kernel escapes newlines in the program's name on the first line.
         func value(_ name: String) -> Substring? {
             status.split(separator: "\n").first { $0.hasPrefix(name + ":\t") }?.dropFirst(name.count + 2)
         }

@@ -2,7 +2,7 @@ import Glibc
 import SystemIO
 
 enum ProgramSignal {
-    /// Reports a signal that is denied. Otherwise the program would seem to ignore it.
+    /// Sends a signal, and prints an error if that is denied. Otherwise the program would appear to ignore the signal.
     static func send(_ signal: Int32, to process: pid_t) {
         guard kill(process, signal) < 0, errno != ESRCH else { return }
         let reason: String = errorText(errno)

@@ -1,4 +1,4 @@
-// Reports the mesh's refusals of the program: to the person who started it at a terminal, or to its runner's history.
+// Reports the program's refused connections to the user at the terminal, or to the runner's history.
 
 import Glibc
 import Identity
@@ -6,15 +6,15 @@ import Primitives
 import SystemIO
 import Workloads
 
-/// Lines for a terminal's user. Where standard error is anything else, nothing is written: the records have
-/// it, and `mesh why` tells it.
+/// Prints each refusal if standard error is a terminal. Otherwise nothing is printed, because refusals are also recorded and
+/// `mesh why` shows them.
 struct RefusalNotices {
     private let isTerminal = isatty(2) == 1
     private var told: Set<String> = []
-    /// Lines held until the end, for programs that draw on the terminal.
+    /// Messages deferred until exit, so that they don't disturb a full-screen program.
     private var kept: [String] = []
 
-    /// Nil for a launch that no runner keeps.
+    /// The file in which refusals are recorded for the runner, or nil if the launch isn't managed.
     private let history: (file: String, workload: WorkloadName)?
     private var allowance = TokenBucket(burst: Limits.refusalNoticesMaximum, perSecond: 1)
 
@@ -23,7 +23,7 @@ struct RefusalNotices {
         history = isKept ? (plan.paths.refusedCallsFile, plan.configuration.workload) : nil
     }
 
-    /// Reports each refusal once: at once, or at the end where the program has taken the terminal for itself.
+    /// Records a refusal, and prints it once: immediately, or at exit if the program has taken over the terminal.
     mutating func tell(_ what: String) {
         record(what)
         guard isTerminal, told.count < Limits.refusalNoticesMaximum, told.insert(what).inserted else {
@@ -47,7 +47,7 @@ struct RefusalNotices {
 
     func finish() { for what in kept { StandardStreams.printError(what) } }
 
-    /// Whether lines are shown as they come, and the terminal takes more: the launcher never waits for it.
+    /// Whether the terminal is in canonical (line) mode and can be written without blocking the launcher.
     private static var isFree: Bool {
         var settings = termios()
         return tcgetattr(2, &settings) == 0 && settings.c_lflag & tcflag_t(ICANON) != 0
@@ -56,8 +56,8 @@ struct RefusalNotices {
 }
 
 extension Limits {
-    /// Lines about refusals that one launch writes to a terminal.
+    /// The maximum number of refusal messages that one launch prints to a terminal.
     package static let refusalNoticesMaximum = 16
-    /// Bytes of the refusals that wait for a runner.
+    /// The maximum size of the file of refusals that the runner hasn't collected yet.
     static let refusedCallsBytesMaximum = 64 << 10
 }

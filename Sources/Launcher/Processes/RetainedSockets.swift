@@ -1,14 +1,15 @@
-// The sockets that outlive a sidecar while its program runs: the listeners of the program's own calls, and the calls that find
-// none.
+// The sockets and packet queues that the launcher holds open while a sidecar is replaced: the listeners for the program's
+// outgoing connections, and the connection attempts that have no listener yet.
 //
 // Theory of operation
 //
-//   A sidecar hands each socket over on which it listens in M, under a name that only sidecars understand, and the next one
-//   gets them back before anything else. Connections that come in between wait in their queues.
+//   A sidecar passes the launcher each socket on which it listens in the mesh-side network namespace (M), under an opaque name.
+//   The next sidecar receives them first. Connections made in between wait in the listen backlogs.
 //
-//   What finds no socket in M is held by the kernel, as soon as a sidecar is there that knows of it. The sidecar reads what
-//   came by the same descriptor, and says when the kernel is to go on. The word has to come from here, since a sidecar may
-//   administer no network. What comes without a sidecar waits for the next one. W has such a queue, too.
+//   The kernel queues packets that match no socket in M, once a sidecar that supports this has started. The sidecar reads them
+//   from the same descriptor, and decides when to release them. The launcher issues that verdict, because a sidecar has no
+//   network administration rights. Packets that arrive without a sidecar wait for the next one. The workload's namespace (W) has
+//   such a queue too.
 
 import CLinuxShims
 import Glibc
@@ -16,15 +17,15 @@ import SystemIO
 
 struct RetainedSockets {
     private var sockets: [(name: String, descriptor: Int32)] = []
-    /// In M.
+    /// The queue of connection attempts in the mesh-side network namespace.
     var dials = PacketQueue()
-    /// In W.
+    /// The packet queue in the workload's network namespace.
     var packets = PacketQueue()
 
-    /// Each is a descriptor of the launcher's, and the ones beyond are lost with their sidecar.
+    /// The maximum number of retained sockets, each of which uses a launcher descriptor. Any others close with their sidecar.
     static let socketsMaximum = 256
 
-    /// False if the next sidecar has to know of retained sockets before it opens anything itself.
+    /// Whether nothing is retained. If false, the next sidecar must learn of the retained sockets before it opens any itself.
     var isEmpty: Bool { sockets.isEmpty && !dials.isHolding && !packets.isHolding }
 
     var hasWaitingConnection: Bool {
@@ -36,7 +37,7 @@ struct RetainedSockets {
 
     // MARK: Sockets
 
-    /// - Parameter descriptor: the caller closes it.
+    /// Retains a duplicate of `descriptor` under `name`. The caller still owns the original.
     mutating func keep(_ name: String, _ descriptor: Int32) {
         let copy = fcntl(descriptor, F_DUPFD_CLOEXEC, 0)
         release(name)
@@ -57,14 +58,15 @@ struct RetainedSockets {
         for socket in sockets { send(socket.name, socket.descriptor) }
     }
 
-    // MARK: The sidecar's end
+    // MARK: Sidecar exit
 
-    /// The dials that the sidecar was holding get no answer now: the connecting side retries by itself.
+    /// Discards the queued connection attempts that the exited sidecar was handling. The connecting side retransmits them.
     func sidecarEnded() {
         for queue in [dials, packets] where queue.isHolding { _ = mesh_forget_dials(queue.socket) }
     }
 
-    /// Closes everything, for a sidecar that knows nothing of retained sockets and couldn't open their addresses.
+    /// Closes everything. This is needed for a sidecar that doesn't support retained sockets, which couldn't otherwise bind their
+    /// addresses.
     mutating func giveUp() {
         for socket in sockets { close(socket.descriptor) }
         sockets = []
@@ -73,14 +75,16 @@ struct RetainedSockets {
     }
 }
 
-/// Packets that the kernel holds in one network namespace, until the sidecar has seen them.
+/// A kernel queue that holds packets in one network namespace until the sidecar has inspected them.
 struct PacketQueue {
-    /// A netlink socket of that namespace, which this value owns; -1 where there is none, or the kernel can't hold anything.
+    /// The netlink socket of the queue, which this value owns; -1 if there is none or the kernel can't queue packets.
     var socket: Int32 = -1
     private(set) var isHolding = false
 
-    /// - Parameter own: the workload's address for W, 0 for M.
-    /// - Returns: where the sidecar hears of them; nil where nothing is held.
+    /// Starts queueing packets.
+    ///
+    /// - Parameter own: the workload's address for the workload's namespace, or 0 for the mesh-side namespace.
+    /// - Returns: the socket from which the sidecar reads queued packets, or nil if queueing is unavailable.
     mutating func begin(own: UInt32) -> Int32? {
         if socket >= 0, !isHolding, mesh_hold_dials(socket, own) != 0 { end() }
         isHolding = socket >= 0

@@ -1,17 +1,17 @@
-// The host's mesh-runner, started again where it was killed and no service manager does that.
+// Restarts the host's mesh-runner if it was killed and no service manager restarts it.
 //
 // Theory of operation
 //
-//   Each launch that a runner keeps watches it. A runner that ends in order removes its socket, and stays away. One that
-//   was killed leaves the socket behind. A service manager has the first turn then. Afterwards each launch looks at a time
-//   of its own, and the first one starts the next runner; of several that are started at once one stays, by its lock.
+//   Every managed launch watches the runner. A runner that exits cleanly deletes its socket, and isn't restarted. A killed runner
+//   leaves the socket behind. The service manager gets the first chance to restart it. Then each launch checks after a different
+//   delay, and the first one starts a new runner. If several start concurrently, a lock lets only one survive.
 
 import CLinuxShims
 import Glibc
 import Workloads
 
 struct RunnerWatch {
-    /// Readable once the runner has ended; -1 while none is known.
+    /// A pidfd that becomes readable when the runner exits, or -1 if no runner is known.
     private(set) var process: Int32 = -1
     /// When `act` is to be called, in nanoseconds.
     private(set) var next: UInt64?
@@ -24,7 +24,7 @@ struct RunnerWatch {
     private static let pauseMinimum: UInt64 = 1_000_000_000
     private static let pauseMaximum: UInt64 = 60_000_000_000
 
-    /// Nil for a launch that no runner keeps.
+    /// Returns nil if the launch isn't managed by a runner, or mesh-runner can't be found.
     init?(_ paths: MeshPaths, at now: UInt64) {
         guard getenv(MeshPaths.instanceNumberName) != nil,
             let program = try? Programs.beside().own("mesh-runner")
@@ -34,13 +34,13 @@ struct RunnerWatch {
         next = now &+ RunnerWatch.pauseMinimum
     }
 
-    /// Call it when `process` is readable.
+    /// Schedules a check after the runner has exited. Call this when `process` becomes readable.
     mutating func runnerEnded(at now: UInt64) {
         close(process)
         process = -1
         let isManaged = access("/run/systemd/system", F_OK) == 0
         let ownShare = UInt64(getpid() % 1_000) * 1_000_000
-        // A runner that dies soon after each start is started less and less often.
+        // Reset the backoff only if the runner stayed up long enough, so that one that keeps crashing is restarted less and less often.
         if now &- foundAt > RunnerWatch.pauseMaximum { pause = RunnerWatch.pauseMinimum }
         next = now &+ max(pause, (isManaged ? 10 : 1) * RunnerWatch.pauseMinimum) &+ ownShare
     }
@@ -58,7 +58,7 @@ struct RunnerWatch {
             next = now &+ RunnerWatch.pauseMaximum
             return
         }
-        // Where it can't be started, runner.log says why, and a later try may succeed.
+        // Errors are ignored: runner.log records why the runner couldn't start, and a later attempt may succeed.
         try? Spawn.detach(
             [program, "--detach"], standing: NodeStart.wanted, variables: OwnEnvironment.directories(paths))
         next = now &+ pause

@@ -1,23 +1,22 @@
-// Starting processes for a sidecar, whose filter of system calls lets it execute nothing: the user-space stack,
-// the state, and the process that runs scripts.
+// Starts child processes on behalf of a sidecar, whose seccomp filter forbids exec: the user-space network stack, the state store
+// and the script runner.
 
 import CLinuxShims
 import Glibc
 import SystemIO
 
-/// The plan for starting such a process.
+/// The command, descriptors and environment of a process that the launcher starts for the sidecar.
 struct SidecarChildSpawnPlan {
     /// The executable's path and its arguments.
     let command: [String]
     /// The process gets these as descriptors 3 and up; the first is its end of the channel to the sidecar.
     let descriptors: [Int32]
-    /// In its environment, as NAME=VALUE.
+    /// The process's environment variables, as NAME=VALUE.
     let variables: [String]
     let log: Int32
     let launcher: pid_t
 
-    /// Starts it inside A, where the sidecar is, since it makes its namespaces below that one. It is this
-    /// process's child.
+    /// Starts the process as a child of the launcher, in the sidecar's user namespace, under which it creates its own namespaces.
     func start(in userNamespace: Int32) throws(LaunchFailure) -> pid_t {
         try Spawn.fork(command[0]) {
             guard mesh_enter_namespace(userNamespace, Int32(MESH_NEW_USER)) == 0 else {
@@ -28,10 +27,10 @@ struct SidecarChildSpawnPlan {
     }
 
     private func become() -> Never {
-        // A group of its own: what the terminal sends isn't for it.
+        // Start a new process group, so that the process doesn't receive the terminal's signals.
         setpgid(0, 0)
         let null = open("/dev/null", O_RDWR)
-        // Moves the descriptors out of the way of their target numbers.
+        // Duplicate the descriptors to high numbers first, so that they don't collide with their target numbers.
         let sources = ([log] + descriptors).map { fcntl($0, F_DUPFD_CLOEXEC, 16) }
         guard null >= 0, !sources.contains(-1) else {
             fail("cannot set up file descriptors: \(errorText(errno))")

@@ -1,4 +1,4 @@
-// The processes that the launcher has started for its sidecar. They end with that sidecar.
+// The child processes that the launcher has started on behalf of its sidecar. They are killed when that sidecar exits.
 
 import Glibc
 import Workloads
@@ -10,20 +10,21 @@ struct SidecarChildren {
     private var processes: [(id: pid_t, kind: Kind)] = []
     private var hasReportedLibrary = false
 
-    /// Starts a child, replacing those of its kind. Where that fails its channel ends, and the sidecar asks again.
+    /// Starts a child, killing any existing one of the same kind. If the start fails, the sidecar sees its channel close and
+    /// requests it again.
     mutating func start(_ kind: Kind, _ seed: SidecarChildSpawnPlan, in userNamespace: Int32) {
         end(kind)
         if let process = try? seed.start(in: userNamespace) { processes.append((process, kind)) }
     }
 
-    /// - Parameter kind: nil for all.
+    /// Kills the children of the given kind, or all children if `kind` is nil.
     func end(_ kind: Kind?) {
         for process in processes where kind ?? process.kind == process.kind { kill(process.id, SIGKILL) }
     }
 
     func has(_ kind: Kind) -> Bool { processes.contains { $0.kind == kind } }
 
-    /// - Returns: false where the process is none of these.
+    /// Handles the exit of `process`, and returns whether it was one of these children.
     mutating func reaped(_ process: pid_t, status: WaitStatus? = nil) -> Bool {
         guard let index = processes.firstIndex(where: { $0.id == process }) else { return false }
         let kind = processes.remove(at: index).kind

@@ -1,37 +1,38 @@
-// The environment of mesh's own processes. Variables are set for the program that is launched: a preloaded library, another clock
-// or a path of libraries among them would change its sidecar as well, and the node, which serves every launch of its user.
+// Builds the filtered environment of mesh's own processes. The launcher's environment is meant for the workload's program: a
+// preloaded library, fake clock or library path in it would also affect the sidecar, and the node that all launches share.
 
 import Glibc
 import Workloads
 
 enum OwnEnvironment {
     enum Reader {
-        /// Sidecar, node, and the config's compiler.
+        /// The sidecar, the node or the config compiler, which inherit the basic variables and all `MESH_` variables.
         case ordinary
-        /// A process that reads no variable of mesh's.
+        /// A sandboxed child process, which reads none of mesh's variables.
         case confined
     }
 
-    /// By which directories, programs and words are found; and all that begin with `MESH_`.
+    /// The variables that mesh's own processes inherit, in addition to those that start with `MESH_`.
     private static let kept = [
         "HOME", "PATH", "LANG", "TERM", "NO_COLOR", "XDG_RUNTIME_DIR", "XDG_STATE_HOME", "XDG_CONFIG_HOME",
         "XDG_CACHE_HOME",
     ]
-    /// Names of further variables, separated by commas: for mesh's own libraries in an unusual place, and for tests.
+    /// The variable that lists additional variables to pass on, separated by commas. Used for libraries in unusual locations, and
+    /// by tests.
     static let moreName = "MESH_ENVIRONMENT"
 
     private static var more: [String] {
         getenv(moreName).map { String(cString: $0).split(separator: ",").map(String.init) } ?? []
     }
 
-    /// Those further variables, with the one that names them.
+    /// MESH_ENVIRONMENT and the variables that it lists, as NAME=VALUE.
     static var further: [String] {
         ([moreName] + more).compactMap { name in getenv(name).map { "\(name)=\(String(cString: $0))" } }
     }
 
-    /// Right before an execve(2): what it returns is never freed.
+    /// Returns the environment array for execve(2). Call this just before the exec, because the result is never freed.
     ///
-    /// - Parameter own: variables that hold in place of the launcher's of the same name.
+    /// - Parameter own: variables that override the launcher's.
     static func pointers(
         for reader: Reader = .ordinary, own: [String] = []
     ) -> UnsafeMutablePointer<UnsafeMutablePointer<CChar>?> {
@@ -48,7 +49,7 @@ enum OwnEnvironment {
                 found.append(variable)
             }
         }
-        // Swift would start a tracer after a crash, which their filters don't let them.
+        // Disable Swift's crash backtracer, because these processes' seccomp filters don't allow starting it.
         found.append(strdup("SWIFT_BACKTRACE=enable=no"))
         let list = UnsafeMutablePointer<UnsafeMutablePointer<CChar>?>.allocate(capacity: found.count + 1)
         for (index, variable) in found.enumerated() { list[index] = variable }
@@ -56,7 +57,7 @@ enum OwnEnvironment {
         return list
     }
 
-    /// The user's own and mesh's directories: the workload may have been given others.
+    /// Returns HOME and the MESH_*_DIR variables for `paths`, because the workload's environment may have different values.
     static func directories(_ paths: MeshPaths) -> [String] {
         let home = getpwuid(geteuid()).map { String(cString: $0.pointee.pw_dir) }
         return (home.map { ["HOME=\($0)"] } ?? []) + [
@@ -65,7 +66,7 @@ enum OwnEnvironment {
         ]
     }
 
-    /// A value may be no text, and is only passed on.
+    /// Returns whether the NAME=VALUE string `variable` has the given name. Compares bytes, because the value may not be valid UTF-8.
     private static func isName(_ name: String, of variable: UnsafeMutablePointer<CChar>) -> Bool {
         let count = name.utf8.count
         return strncmp(variable, name, count) == 0 && variable[count] == CChar(UInt8(ascii: "="))

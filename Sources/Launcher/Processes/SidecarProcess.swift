@@ -1,29 +1,29 @@
-// Starting mesh-sidecar: the first time in a process that A is made with (EarlyLaunch); later in one that enters A.
+// Starts mesh-sidecar. The first sidecar creates the outer user namespace (`EarlyLaunch`); later ones enter it.
 
 import CLinuxShims
 import Glibc
 import SystemIO
 
-/// The plan for starting a sidecar.
+/// The executable and descriptors with which a sidecar is started.
 struct SidecarSpawnPlan {
     let executable: String
     /// The sidecar's end of the control socket.
     let control: Int32
-    /// Standard output and error; nil for the launcher's standard error.
+    /// The file for the sidecar's stdout and stderr, or nil to use the launcher's stderr.
     let log: Int32?
     let launcher: pid_t
 
-    /// The sidecar finds the control socket here.
+    /// The descriptor number at which the sidecar expects its control socket.
     static let controlDescriptor: Int32 = 3
 
-    /// Becomes the sidecar; called in a child that is in A.
+    /// Executes the sidecar in this process, which must be a child that is already in the sidecar's user namespace.
     func become() -> Never {
-        // A group of its own: what the terminal sends isn't for it.
+        // Start a new process group, so that the sidecar doesn't receive the terminal's signals.
         setpgid(0, 0)
         let null = open("/dev/null", O_RDONLY)
         dup2(null, 0)
         if let log { dup2(log, 2) }
-        // The sidecar may outlive the program, and mustn't keep a pipe on its standard output open.
+        // Redirect stdout to stderr, because the sidecar may outlive the program and must not hold the program's stdout pipe open.
         dup2(2, 1)
         if control == SidecarSpawnPlan.controlDescriptor {
             _ = fcntl(control, F_SETFD, 0)
@@ -33,7 +33,7 @@ struct SidecarSpawnPlan {
         _ = mesh_close_range(4, .max)
         ChildProcess.resetSignals()
         mesh_set_parent_death_signal(SIGTERM)
-        // The launcher may have died before the line above.
+        // Exit if the launcher died before the parent-death signal was set.
         guard getppid() == launcher else { _exit(ExitCode.ownFailure) }
         let arguments = CStrings([executable])
         execve(executable, arguments.pointers, OwnEnvironment.pointers())
@@ -41,12 +41,12 @@ struct SidecarSpawnPlan {
         _exit(ExitCode.notExecutable)
     }
 
-    /// Starts a sidecar from outside A, or without a user namespace if the descriptor is -1.
+    /// Forks a sidecar into `userNamespace`, or without a user namespace if the descriptor is -1.
     func start(in userNamespace: Int32) throws(LaunchFailure) -> pid_t {
         try Spawn.fork(executable) {
             guard userNamespace >= 0 else {
-                // The capabilities that a sidecar keeps for its namespaces would apply to the host here. It drops this last
-                // capability itself, which root may need to reach the executable.
+                // Drop capabilities, because without a user namespace they would apply to the host. Keep only the one that root
+                // may need to reach the executable, which the sidecar drops itself.
                 guard mesh_keep_capabilities(1 << UInt64(MESH_CAN_READ_ALL)) == 0,
                     mesh_set_no_new_privileges() == 0
                 else {

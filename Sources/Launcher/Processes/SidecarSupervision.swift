@@ -37,9 +37,9 @@ struct SidecarSupervision {
     private(set) var isReady = false
     /// When the next restart is due, in nanoseconds.
     private var restartAt: UInt64?
-    /// When to assume that the sidecar is from an early release; nil if not waiting for its level.
+    /// When to stop waiting for the sidecar's protocol level and assume an early release; nil if not waiting.
     private var protocolLevelDeadline: UInt64?
-    /// The sidecar's `LaunchProtocolLevel`; 0 until it has stated it.
+    /// The sidecar's `LaunchProtocolLevel`, or 0 until it has reported one.
     private var protocolLevel: UInt64 = 0
     private var retained = RetainedSockets()
 
@@ -49,18 +49,17 @@ struct SidecarSupervision {
     private var incarnation: UInt64 = 1
     private var backoff = SidecarSupervision.backoffMinimum
     private var readySince: UInt64 = 0
-    /// User namespace A.
+    /// A descriptor for the outer user namespace, in which sidecars run.
     let userNamespace: Int32
     private var network: (message: SidecarNetwork, descriptors: [Int32])?
     private var workload: pid_t?
     var children = SidecarChildren()
-    /// Gateways that have handed over, with the launcher's ends of their sockets.
+    /// The control sockets of old gateway sidecars that have handed over to a successor, keyed by PID.
     private var predecessors: [pid_t: Int32] = [:]
     /// The sidecar's instance ID after a handover; nil while it uses the original ID.
     private var instance: InstanceID?
 
-    /// - Parameters:
-    ///   - log: where sidecars write; nil for the launcher's own streams.
+    /// Starts supervising the first sidecar. `log` is the sidecars' log file, or nil to use the launcher's streams.
     init(plan: LaunchPlan, first: FirstSidecar, log: Int32?, digest: GrantedExecutable?) {
         self.plan = plan
         processID = first.processID
@@ -72,7 +71,7 @@ struct SidecarSupervision {
         sendStart()
     }
 
-    /// Whether a connection of the program waits for a sidecar to accept it.
+    /// Whether any of the program's outgoing connections is waiting for a sidecar to accept it.
     var hasWaitingCalls: Bool { retained.hasWaitingConnection }
 
     // MARK: Events
@@ -82,21 +81,21 @@ struct SidecarSupervision {
         readySince = now
     }
 
-    /// - Parameter descriptors: the workload's network namespace, the sidecar's (veth only), and the TAP
-    ///   device, if any.
+    /// Stores the network's description and sends it to the sidecar.
+    ///
+    /// - Parameter descriptors: the workload's network namespace, the sidecar's (veth only), and the TAP device, if any.
     mutating func setNetwork(_ message: SidecarNetwork, descriptors: [Int32]) {
         network = (message, descriptors)
         sendNetwork()
     }
 
-    /// - Parameter socket: the netlink socket that queues connection attempts in the sidecar's network
-    ///   namespace.
+    /// Sets the netlink socket that queues connection attempts in the sidecar's network namespace.
     mutating func setDialQueue(_ socket: Int32) {
         retained.dials.socket = socket
         holdDials()
     }
 
-    /// - Parameter socket: the netlink socket that queues packets in the workload's network namespace.
+    /// Sets the netlink socket that queues packets in the workload's network namespace.
     mutating func setPacketQueue(_ socket: Int32) {
         retained.packets.socket = socket
         holdPackets()
@@ -166,7 +165,7 @@ struct SidecarSupervision {
         children.end(nil)
         isReady = false
         restartAt = now &+ backoff
-        // If no sidecar stays up, the program gets errors instead of waiting for the next.
+        // If sidecars keep failing, close the retained sockets, so that the program gets errors instead of waiting indefinitely.
         if backoff == SidecarSupervision.backoffMaximum { retained.giveUp() }
         backoff = min(backoff * 2, SidecarSupervision.backoffMaximum)
     }
@@ -176,8 +175,8 @@ struct SidecarSupervision {
     /// When to call `handleTimers`, in nanoseconds.
     var nextDeadline: UInt64? { [nextStart, protocolLevelDeadline].compactMap { $0 }.min() }
 
-    /// The restart time; nil until the previous state process has exited. That process locks its directory,
-    /// so a new sidecar would choose a different one.
+    /// When to restart the sidecar. Nil until the previous state store process has exited, because it locks its directory and a
+    /// new sidecar would choose a different one.
     private var nextStart: UInt64? { children.has(.state) ? nil : restartAt }
 
     mutating func handleTimers(at now: UInt64, launcher: pid_t) throws(LaunchFailure) {
@@ -188,7 +187,7 @@ struct SidecarSupervision {
         if let nextStart, now >= nextStart { try restart(at: now, launcher: launcher) }
     }
 
-    /// Starts the next incarnation. A failure is retried after the backoff.
+    /// Starts a replacement sidecar. A failure is retried after the backoff.
     private mutating func restart(at now: UInt64, launcher: pid_t) throws(LaunchFailure) {
         restartAt = now &+ backoff
         guard network != nil || plan.configuration.isGateway else { return }
@@ -207,8 +206,7 @@ struct SidecarSupervision {
         control = own
         Descriptors.makeNonBlocking(control)
         sendStart()
-        // Retained sockets would conflict with those of a sidecar that can't adopt them, so wait for its
-        // level.
+        // If sockets are retained, first wait for the sidecar's protocol level: one that can't adopt them would fail to bind its own.
         if retained.isEmpty {
             replayState()
         } else {
@@ -239,9 +237,9 @@ struct SidecarSupervision {
         if let packets = retained.packets.begin(own: plan.ownAddress.v4) { send(.packets, [packets]) }
     }
 
-    /// Starts a process that the sidecar asks for.
+    /// Starts a child process that the sidecar has requested.
     ///
-    /// - Parameter descriptors: its end of the channel, its log, and any that it needs besides. The caller closes them.
+    /// - Parameter descriptors: the child's end of its channel, its log, and any others that it needs. The caller closes them.
     mutating func start(_ kind: SidecarChildren.Kind, _ descriptors: [Int32], launcher: pid_t) {
         guard descriptors.count >= 2 else { return }
         var childDescriptors: [Int32] = [descriptors[0]] + descriptors[2...]
@@ -268,7 +266,7 @@ struct SidecarSupervision {
         children.start(kind, spawnPlan, in: userNamespace)
     }
 
-    /// - Returns: whether the process was an old gateway or was started for a sidecar.
+    /// Handles the exit of `process`, and returns whether it was an old gateway or a child started for the sidecar.
     mutating func reapedChild(_ process: pid_t, status: WaitStatus) -> Bool {
         guard let control = predecessors.removeValue(forKey: process) else {
             return children.reaped(process, status: status)
@@ -309,7 +307,7 @@ struct SidecarSupervision {
         for socket in plan.published { send(.published, [socket]) }
     }
 
-    /// The config as `mesh reload` has changed it since the launch, saved by the last sidecar.
+    /// The config that the previous sidecar saved, including changes from `mesh reload`. Nil for the first sidecar.
     private var reloadedConfiguration: [UInt8]? {
         guard incarnation > 1 else { return nil }
         let file = plan.paths.instanceDirectory(plan.instance) + "/" + MeshPaths.configurationName

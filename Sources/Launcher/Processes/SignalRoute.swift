@@ -1,26 +1,24 @@
-// The routing of signals that the launcher receives.
+// Specifies what the launcher does with a signal that it receives.
 //
 // Theory of operation
 //
-//   Launcher, init and workload are one process group, so what the terminal sends (^C, ^Z, a new size)
-//   reaches all three by itself, and must not be sent again. What kill(2) sent to the launcher alone is
-//   the program's. kill(2) to the whole group looks the same to the launcher; there, init knows better:
-//   it got the same signal itself. See `DirectSignals` and `InitName`.
+//   The launcher, init and the workload share a process group, so terminal signals (^C, ^Z, resize) reach all three and must not
+//   be forwarded. A signal that kill(2) sends to the launcher alone is meant for the program. A kill(2) of the whole group looks
+//   the same to the launcher, but init detects it because it receives the same signal. See `DirectSignals` and `InitName`.
 
 import Glibc
 
 package enum SignalRoute: Equatable, Sendable {
-    /// A child changed its state.
+    /// Reap children, because one has changed state.
     case reap
-    /// The whole group has it already.
+    /// Do nothing, because the whole process group has already received the signal.
     case ignore
-    /// The signal is for the program.
+    /// Forward the signal to the program.
     case forward
-    /// The program has it, unless it left the group; then only the launcher was told.
+    /// Forward the signal only if the program has left the process group, since it has otherwise received it already.
     case forwardToOutsider
 
-    /// - Parameters:
-    ///   - code: `si_code`; what the kernel itself sends has SI_KERNEL, what kill(2) sends at most 0.
+    /// Chooses the route for a signal. `code` is its `si_code`: SI_KERNEL if the kernel sent it, and 0 or less for kill(2).
     package init(signal: Int32, code: Int32) {
         let isFromKernel = code > 0
         switch signal {
@@ -28,12 +26,12 @@ package enum SignalRoute: Equatable, Sendable {
         case SIGHUP where isFromKernel: self = .forwardToOutsider
         case SIGINT, SIGQUIT, SIGTSTP, SIGTTIN, SIGTTOU, SIGCONT, SIGWINCH:
             self = isFromKernel ? .ignore : .forward
-        // Timers and limits of the launcher's own process: set by whoever became mesh-launch by exec.
+        // Forward all other signals, including those from timers and limits that were set before this process executed mesh-launch.
         default: self = .forward
         }
     }
 
-    /// Whether the default action of a signal ends a process.
+    /// Returns whether the default action of `signal` terminates a process.
     package static func endsByDefault(_ signal: Int32) -> Bool {
         ![SIGCHLD, SIGCONT, SIGURG, SIGWINCH, SIGTSTP, SIGTTIN, SIGTTOU].contains(signal)
     }
@@ -43,11 +41,10 @@ package enum SignalRoute: Equatable, Sendable {
     }
 }
 
-/// The signals that init received itself a moment ago: its group was meant, and so the workload, being in
-/// it, has them as well.
+/// The signals that init has recently received directly. They were sent to the whole process group, so the workload has them too.
 package struct DirectSignals: Sendable {
-    /// For how long a signal of the launcher is taken for the same one, in nanoseconds. On a busy host the launcher
-    /// may wait that long for a processor.
+    /// How long a forwarded signal is treated as a duplicate of a direct one, in nanoseconds. On a busy host the launcher may
+    /// wait that long for a CPU.
     package static let window: UInt64 = 1_000_000_000
 
     private var times: [Int32: UInt64] = [:]
@@ -56,7 +53,7 @@ package struct DirectSignals: Sendable {
 
     package mutating func note(_ signal: Int32, at nanoseconds: UInt64) { times[signal] = nanoseconds }
 
-    /// Whether this signal, which the launcher passes on, was also init's own; counts once.
+    /// Returns whether init has just received the forwarded `signal` directly too. Each direct signal matches only once.
     package mutating func consume(_ signal: Int32, at nanoseconds: UInt64) -> Bool {
         guard let time = times.removeValue(forKey: signal) else { return false }
         return nanoseconds &- time <= DirectSignals.window

@@ -1,18 +1,18 @@
-// Short-lived programs that the launcher waits for.
+// Starts external programs from the launcher.
 
 import CLinuxShims
 import Glibc
 import SystemIO
 
 enum Spawn {
-    /// Runs a program to its end.
+    /// Runs a program and waits for it to exit.
     ///
     /// - Parameters:
-    ///   - words: its path and its arguments.
-    ///   - input: what it finds as standard input; nothing by default.
-    ///   - isSilent: whether nobody sees its standard error.
-    ///   - output: gets its standard output, at most `outputLimit` bytes.
-    /// - Returns: its wait status.
+    ///   - words: the program's path and arguments.
+    ///   - input: its standard input; /dev/null by default.
+    ///   - isSilent: whether to discard its standard error.
+    ///   - output: receives its standard output, up to about `outputLimit` bytes.
+    /// - Returns: the wait status.
     static func run(
         _ words: [String], input: Int32? = nil, isSilent: Bool = false, output: inout [UInt8],
         outputLimit: Int = 1 << 20
@@ -38,12 +38,12 @@ enum Spawn {
         return ChildProcess.wait(for: child)
     }
 
-    /// Starts a program that outlives the launcher, as nobody's child, and doesn't wait for it.
+    /// Starts a detached daemon that outlives the launcher, without waiting for it.
     ///
     /// - Parameters:
-    ///   - errorOutput: a file that becomes its standard error; none by default.
-    ///   - standing: the limits and the priority that it gets, whatever its starter's are.
-    ///   - variables: what it finds in its environment in place of the launcher's.
+    ///   - errorOutput: the daemon's standard error; /dev/null by default.
+    ///   - standing: its resource limits and priority, which replace the inherited ones.
+    ///   - variables: environment variables that override the launcher's.
     static func detach(
         _ words: [String], errorOutput: Int32? = nil, standing: mesh_standing, variables: [String] = []
     ) throws(LaunchFailure) {
@@ -59,7 +59,7 @@ enum Spawn {
         try checked(hasStarted ? 0 : -1, "cannot start \(words[0])", fix: ProcessLimits.fix)
     }
 
-    /// `ChildProcess.fork`, whose failure ends the launch and names `subject`.
+    /// Calls `ChildProcess.fork`, and throws an error that names `subject` if it fails.
     static func fork(_ subject: String, parentDeathSignal: Int32? = nil, _ body: () -> Int32)
         throws(LaunchFailure) -> pid_t
     {

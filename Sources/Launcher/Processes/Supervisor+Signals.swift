@@ -11,7 +11,8 @@ extension Supervisor {
     func handleSignals() {
         var signal = mesh_signal()
         while mesh_read_signal(signalDescriptor, &signal) == 0 {
-            // The log has reached this process's file size limit; the signal isn't the program's.
+            // Ignore the launcher's own SIGXFSZ, raised when the log reaches the file size limit. The signal isn't meant for the
+            // program.
             if signal.number == SIGXFSZ, signal.process == launcher { continue }
             if recovery.take(signal) { continue }
             switch SignalRoute(signal: signal.number, code: signal.code) {

@@ -30,7 +30,7 @@ final class Supervisor {
     var builder: pid_t
     var initProcess: pid_t = 0
     var sidecar: SidecarSupervision
-    /// The launcher's ends of the channels; -1 once closed.
+    /// The launcher's ends of the channels to the builder and init, and of the start pipe. Each is -1 once closed.
     private var builderChannel: Int32
     private(set) var initChannel: Int32
     private(set) var startPipe: Int32
@@ -38,11 +38,11 @@ final class Supervisor {
     private(set) var docker: DockerSocket?
     var refusals: RefusalNotices
     private var log: OutputLog?
-    /// Set for a workload with several programs, once it runs.
+    /// The programs of a multi-program workload, once it is running; otherwise nil.
     var group: ProgramGroup?
 
     private var ports: GatewayPorts
-    /// When to send the stop signal even if the sidecar hasn't reported `left`, in nanoseconds.
+    /// When to send the stop signal even if the sidecar hasn't finished notifying callers (`left`), in nanoseconds.
     var leaveDeadline: UInt64?
 
     private var hasNetwork = false
@@ -66,7 +66,7 @@ final class Supervisor {
     var lease = LeaseWatch()
     private(set) var guest: GuestRenewal?
     private var calls = WaitingCalls()
-    /// Cleanup is delayed so that it doesn't compete with the program's startup for CPU.
+    /// The delay before `cleanUpAfterStart`, in nanoseconds, so that it doesn't compete with the program's startup for CPU.
     private static let cleanupDelay: UInt64 = 1_000_000_000
 
     init(
@@ -105,7 +105,7 @@ final class Supervisor {
             polled[4].descriptor = notify?.socket ?? -1
             polled[5].descriptor = log?.readers[0] ?? -1
             polled[6].descriptor = log?.readers[1] ?? -1
-            // A client that connects earlier waits until there is a program.
+            // Accept `mesh exec` clients only once the program is running. Earlier ones wait in the backlog.
             polled[7].descriptor = isRunning ? directory.orders.listener : -1
             polled[8].descriptor = runner?.process ?? -1
             polled[9].descriptor = isRunning ? ports.channel : -1
@@ -131,7 +131,7 @@ final class Supervisor {
         }
     }
 
-    // MARK: Time
+    // MARK: Timers
 
     private func timeout() -> Int32 {
         let deadlines =
@@ -318,7 +318,7 @@ final class Supervisor {
     }
 
     private func startNode() {
-        // A node exits when its directory is removed, so the instance's directory may be gone too.
+        // Check the instance directory: a node exits when its own directory is deleted, so this one may have been deleted too.
         if isRunning { recovery.schedule() }
         nodeRequests += 1
         do throws(LaunchFailure) {

@@ -1,4 +1,4 @@
-// The status that wait(2) gives; its macros can't be seen from Swift.
+// A decoded wait(2) status. The C macros for this aren't available in Swift.
 
 import Glibc
 

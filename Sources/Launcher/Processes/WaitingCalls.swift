@@ -1,8 +1,8 @@
-/// Delays the end of a launch until a sidecar has accepted the exited program's last connections.
+/// Delays the launcher's exit until a sidecar has accepted the exited program's last outgoing connections.
 ///
-/// While a sidecar is replaced, those connections and their bytes wait in the listeners that the launcher keeps.
+/// While a sidecar is being replaced, those connections and their data wait in the listening sockets that the launcher holds.
 struct WaitingCalls {
-    /// In nanoseconds. A replacement takes about 0.1 s, and its callees answer within two more.
+    /// How long to wait, in nanoseconds. Replacing a sidecar takes about 0.1 s, and its callees respond within 2 s more.
     private static let timeout: UInt64 = 4_000_000_000
     private static let pause: UInt64 = 2_000_000
 
@@ -10,9 +10,9 @@ struct WaitingCalls {
     /// When to check again, in nanoseconds.
     private(set) var next: UInt64?
 
-    /// Whether the launch may end now. Reports the connections that it gives up.
+    /// Returns whether the launcher may exit now. Prints an error if connections are still undelivered at the timeout.
     mutating func mayEnd(_ sidecar: SidecarSupervision, at now: UInt64) -> Bool {
-        // A sidecar that has accepted a connection before it is ready would drop it at the end.
+        // Once waiting, also wait until the sidecar is ready, because it would otherwise drop accepted connections at shutdown.
         guard sidecar.hasWaitingCalls || deadline != nil && !sidecar.isReady else { return true }
         let deadline: UInt64 = self.deadline ?? now &+ WaitingCalls.timeout
         self.deadline = deadline

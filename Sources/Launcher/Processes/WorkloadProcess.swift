@@ -1,4 +1,4 @@
-// The workload's process, up to the moment in which it becomes the program.
+// The steps that the workload's first process takes between the fork and the exec of the program.
 
 import CLinuxShims
 import Glibc
@@ -10,7 +10,7 @@ struct WorkloadProcess {
     @Boxed private(set) var plan: LaunchPlan
     let signals: InheritedSignals
     let channel: Int32
-    /// Yields a byte when init has written B's maps.
+    /// A pipe that yields a byte once init has written the ID maps of this process's user namespace.
     let mapped: Int32
     let start: Int32
 
@@ -49,7 +49,7 @@ struct WorkloadProcess {
         _exit(code == ENOENT ? ExitCode.notFound : ExitCode.notExecutable)
     }
 
-    /// Looks for the executable here if the launcher couldn't see it in the image.
+    /// The executable to run. If the launcher couldn't access it in the image, it is looked up again from inside.
     private var executable: ExecutableImage {
         guard plan.image != nil, plan.executable.file == nil else { return plan.executable }
         let path = WorkloadEnvironment(plan.environment).value("PATH")
@@ -59,8 +59,8 @@ struct WorkloadProcess {
         return ExecutableImage.open(found)
     }
 
-    /// In place of a program where there are several, which init starts: it holds the namespaces, every signal is
-    /// blocked, and nobody inside can look into it.
+    /// Sleeps indefinitely as the placeholder process of a multi-program workload. The placeholder keeps the namespaces alive,
+    /// blocks all signals, and can't be inspected by the workload.
     private static func holdPlace() -> Never {
         mesh_set_dumpable(0)
         let null = open("/dev/null", O_RDWR)
@@ -78,8 +78,8 @@ struct WorkloadProcess {
         return count == 1
     }
 
-    /// A working directory under a mask, or under the host's /proc, would be a way past it: the process still
-    /// stands in what lies below. So it walks in again, by name.
+    /// Re-enters the working directory by path. An inherited working directory under a mask, or under the host's /proc, would
+    /// otherwise still give access to the hidden files.
     private func enterWorkingDirectory() throws(LaunchFailure) {
         guard let directory = plan.workingDirectory else { return }
         guard plan.image == nil else {
@@ -99,7 +99,8 @@ struct WorkloadProcess {
             fix: "start the workload from another directory")
     }
 
-    /// A watchdog answers only to the process that it names, which this one becomes.
+    /// Returns `environment` with WATCHDOG_PID set to this process's PID, because the watchdog applies only to the process that
+    /// it names.
     private static func own(_ environment: [SystemText]) -> [SystemText] {
         environment.map {
             $0.bytes.starts(with: "WATCHDOG_PID=".utf8) ? SystemText("WATCHDOG_PID=\(getpid())") : $0

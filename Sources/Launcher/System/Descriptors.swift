@@ -3,7 +3,7 @@ import Glibc
 import Primitives
 
 enum Descriptors {
-    /// Closes every descriptor above the standard streams, but these.
+    /// Closes all descriptors above the standard streams, except those in `kept`.
     static func closeAll(but kept: [Int32]) {
         var first: UInt32 = 3
         for descriptor in kept.sorted() where descriptor >= 3 {
@@ -14,10 +14,10 @@ enum Descriptors {
         _ = mesh_close_range(first, .max)
     }
 
-    /// Fills standard streams that the caller closed, so that nothing of ours gets their numbers.
+    /// Opens /dev/null on any standard stream that the caller left closed, so that no other file gets its number.
     static func fillStreams() {
         for stream: Int32 in 0...2 where fcntl(stream, F_GETFD) < 0 {
-            // The lowest free number is this stream's.
+            // open returns the lowest free descriptor, which is this stream's.
             _ = open("/dev/null", O_RDWR)
         }
     }

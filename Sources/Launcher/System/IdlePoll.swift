@@ -1,11 +1,11 @@
 import CLinuxShims
 import SystemIO
 
-/// The wait of the launcher and of init.
+/// The poll call of the launcher's and init's event loops, which releases memory while idle.
 enum IdlePoll {
     private static let quietMilliseconds: Int = 2_000
 
-    /// Once a long wait has been quiet for a while, the process gives back the memory that only its work needed.
+    /// Waits for `sources`. If a long wait stays idle for two seconds, the process releases memory that it needed only while working.
     static func wait(for sources: inout [Poll.Source], milliseconds: Int32) {
         var rest = Int(milliseconds)
         if rest < 0 || rest > 5 * quietMilliseconds {

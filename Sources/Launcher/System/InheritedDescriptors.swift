@@ -1,7 +1,7 @@
-// The descriptors that the caller left open above the standard streams: `cat <(…)`, `3<file`, make's jobserver.
+// The descriptors above the standard streams that the caller left open, as with `cat <(…)`, `3<file` or make's jobserver.
 //
-// Pipes, files and terminals are the program's. All else is closed, since it may lead around the sidecar: a socket,
-// the descriptor of a directory (from which what lies under a mask can be opened), of a network device, of a process.
+// The program inherits pipes, files and terminals. All others are closed, because they could bypass the sidecar: sockets, network
+// devices, process descriptors, and directories (through which masked files could be opened).
 
 import CLinuxShims
 import Glibc
@@ -9,18 +9,19 @@ import Primitives
 import SystemIO
 
 struct InheritedDescriptors {
-    /// The descriptors that the program gets.
+    /// The descriptors that the program inherits.
     private(set) var kept: [Int32] = []
     /// The descriptors that were closed, with their kinds.
     private var closed: [(descriptor: Int32, kind: String)] = []
 
-    /// Inspects all open descriptors. Called before this process opens anything.
+    /// Classifies all open descriptors and closes the unsafe ones. Must be called before this process opens anything.
     static func take() -> InheritedDescriptors {
         var handed = InheritedDescriptors()
         for descriptor in FileBytes.names(in: "/proc/self/fd").compactMap({ Int32($0) }).sorted()
         where descriptor > 2 {
             let flags = fcntl(descriptor, F_GETFD)
-            // The listing's own descriptor is closed again, and a library's wasn't meant to be handed on.
+            // Skip the directory listing's own descriptor, which is now closed, and close-on-exec ones, which weren't meant to be
+            // inherited.
             guard flags >= 0, flags & FD_CLOEXEC == 0 else { continue }
             if let kind = wayAround(descriptor) {
                 handed.closed.append((descriptor, kind))
@@ -32,7 +33,7 @@ struct InheritedDescriptors {
         return handed
     }
 
-    /// The descriptor's kind, if the program can't have it.
+    /// Returns a description of the descriptor's type if the program must not inherit it; otherwise nil.
     private static func wayAround(_ descriptor: Int32) -> String? {
         var status = stat()
         guard fstat(descriptor, &status) == 0 else { return "not a file" }
@@ -40,7 +41,7 @@ struct InheritedDescriptors {
         case S_IFIFO: return nil
         case S_IFREG: return mesh_is_of_kernel(descriptor) == 0 ? nil : "a kernel pseudo-file"
         case S_IFCHR:
-            // Beside terminals those of mem(4): null, zero, full, random and urandom.
+            // Allow terminals, and the harmless mem(4) devices: null, zero, full, random and urandom.
             let isHarmless = status.st_rdev >> 8 == 1 && [3, 5, 7, 8, 9].contains(status.st_rdev & 0xFF)
             return isHarmless || isatty(descriptor) == 1 ? nil : "a device"
         case S_IFSOCK: return "a socket"
@@ -49,7 +50,7 @@ struct InheritedDescriptors {
         }
     }
 
-    /// Names the closed descriptors that the program seems to expect. A careless parent left the others open.
+    /// Warns about closed descriptors that the program seems to expect. The rest were presumably leaked by the parent process.
     func warn(to plan: LaunchPlan) {
         for (descriptor, kind) in closed
         where InheritedDescriptors.isNamed(descriptor, by: plan.command, plan.environment) {
@@ -59,7 +60,7 @@ struct InheritedDescriptors {
         }
     }
 
-    /// Whether a word or variable that speaks of descriptors has this number: `/dev/fd/5`, `--passphrase-fd 5`,
+    /// Returns whether an argument or variable appears to refer to `descriptor`, as in `/dev/fd/5`, `--passphrase-fd 5` or
     /// `NODE_CHANNEL_FD=5`.
     static func isNamed(_ descriptor: Int32, by command: [SystemText], _ environment: [SystemText]) -> Bool {
         let words = command.prefix(wordsMaximum).map { $0.description.lowercased() }

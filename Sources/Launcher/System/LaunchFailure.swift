@@ -2,7 +2,7 @@ import Glibc
 import SystemIO
 import Workloads
 
-/// Why a launch can't go on: what failed, with which value, and what to do.
+/// An error that aborts a launch. Describes what failed, with the offending value, and how to fix it.
 package struct LaunchFailure: Error, Equatable, Sendable, CustomStringConvertible {
     package let what: String
     package let fix: String
@@ -22,16 +22,16 @@ package struct LaunchFailure: Error, Equatable, Sendable, CustomStringConvertibl
 }
 
 package enum ExitCode {
-    /// Mesh's own failure.
+    /// The exit code for a failure of mesh itself, rather than of the program.
     package static let ownFailure: Int32 = 125
     package static let notExecutable: Int32 = 126
     package static let notFound: Int32 = 127
 }
 
-/// The text of an errno, as libc words it.
+/// Returns the strerror message for an errno value.
 func errorText(_ code: Int32) -> String { String(cString: strerror(code)) }
 
-/// The text of an errno. A permission error also names the security module that confines this process, if one does.
+/// Returns the message for an errno value. A permission error also names the security module that confines this process, if any.
 func denialText(_ code: Int32) -> String {
     guard code == EACCES || code == EPERM, let suspect = SecurityModule.suspect() else {
         return errorText(code)
@@ -39,16 +39,16 @@ func denialText(_ code: Int32) -> String {
     return "\(errorText(code)) (\(suspect))"
 }
 
-/// The advice for a failed call about namespaces or mounts; empty unless a container may have denied it.
+/// Returns advice for a failed namespace or mount call if a container may have denied it; otherwise an empty string.
 func containerAdvice(_ code: Int32) -> String {
     [EPERM, EACCES, ENOSYS].contains(code) && HostKind.current == .container ? HostKind.adviceForSeccomp : ""
 }
 
-/// Passes a system call's result on, or says what failed.
+/// Returns a system call's result, or throws a `LaunchFailure` if it is negative.
 ///
 /// - Parameters:
-///   - stage: what was tried, with its value.
-///   - fix: what to do, from the errno; may be empty.
+///   - stage: describes the failed operation and its argument.
+///   - fix: returns advice for the errno value; may be empty.
 @discardableResult
 func checked<T: SignedInteger>(
     _ result: T, _ stage: @autoclosure () -> String, fix: (Int32) -> String = { _ in "" }
@@ -58,7 +58,7 @@ func checked<T: SignedInteger>(
     throw LaunchFailure("\(stage()): \(denialText(code))", fix: fix(code))
 }
 
-/// Writes a file, or says why that failed.
+/// Runs a file write, and converts its error to a `LaunchFailure`.
 func checked(_ write: @autoclosure () throws(FileError) -> Void) throws(LaunchFailure) {
     do { try write() } catch {
         throw LaunchFailure(

@@ -1,4 +1,4 @@
-// Packets with descriptors over SOCK_SEQPACKET pairs.
+// Sends and receives messages with attached descriptors over SOCK_SEQPACKET socket pairs.
 
 import CLinuxShims
 import Glibc
@@ -8,20 +8,20 @@ import SystemIO
 struct Packet {
     var bytes: [UInt8]
     var descriptors: [Int32]
-    /// The sender's process id as seen here, where the socket asks for it; else 0.
+    /// The sender's PID in this process's PID namespace if the socket has SO_PASSCRED set; otherwise 0.
     var sender: pid_t
 
     static let bytesMaximum = 65_536
 
     enum Arrival {
         case packet(Packet)
-        /// Nothing yet, on a non-blocking socket.
+        /// No packet is available yet on a non-blocking socket.
         case nothing
         /// The other end is closed.
         case end
     }
 
-    /// A pair of connected sockets, close-on-exec, blocking.
+    /// Returns a pair of connected, blocking, close-on-exec sockets.
     static func pair() throws(LaunchFailure) -> (Int32, Int32) {
         guard let ends = Socket.pair(.packets, isBlocking: true) else {
             throw LaunchFailure("cannot create a socket pair: \(errorText(errno))", fix: "")
@@ -29,7 +29,7 @@ struct Packet {
         return ends
     }
 
-    /// False where the other end is closed, or its queue full.
+    /// Sends a packet. Returns false if the peer has closed its end or the queue is full.
     @discardableResult
     static func send(_ bytes: [UInt8], descriptors: [Int32] = [], to socket: Int32) -> Bool {
         mesh_send(socket, bytes, bytes.count, descriptors, descriptors.count) == bytes.count
@@ -45,7 +45,7 @@ struct Packet {
                 socket, buffer.baseAddress, buffer.count, &descriptors, descriptors.count, &count, &sender)
             filled = max(size, 0)
         }
-        // A peer that exits with unread packets causes this error once. The packets that it has sent are still queued.
+        // Retry after ECONNRESET, which occurs once if the peer exits with unread packets. The packets that it sent are still queued.
         if size < 0, errno == ECONNRESET { return receive(from: socket) }
         if size < 0 { return errno == EAGAIN ? .nothing : .end }
         if size == 0 { return .end }

@@ -1,11 +1,11 @@
-// Strings that the system takes as bytes: arguments, variables, names of files. Most are UTF-8, and none has to be.
+// A byte string used with the OS, such as an argument, environment variable or file name. It is usually, but not necessarily, UTF-8.
 
 import CLinuxShims
 import Glibc
 import SystemIO
 
 package struct SystemText: Hashable, Sendable, CustomStringConvertible {
-    /// Without the closing zero.
+    /// The bytes, without a terminating NUL.
     package let bytes: [UInt8]
 
     package init(_ bytes: [UInt8]) { self.bytes = bytes }
@@ -20,19 +20,19 @@ package struct SystemText: Hashable, Sendable, CustomStringConvertible {
         bytes = withUnsafeBytes(of: &entry.pointee.d_name) { Array($0.prefix { $0 != 0 }) }
     }
 
-    /// For people, and for consumers that take only text: invalid UTF-8 is replaced.
+    /// The text for display and for APIs that need a `String`. Invalid UTF-8 is replaced.
     package var description: String { String(decoding: bytes, as: UTF8.self) }
 
-    /// Nil where it isn't UTF-8.
+    /// The bytes as a string, or nil if they aren't valid UTF-8.
     var text: String? { String(validating: bytes, as: UTF8.self) }
 
-    /// As C takes it.
+    /// The bytes as a NUL-terminated C string.
     var terminated: [CChar] { bytes.map { CChar(truncatingIfNeeded: $0) } + [0] }
 
-    /// The words of this process's command line, its own name first.
+    /// This process's command-line arguments, starting with the executable's name.
     static let arguments = list(mesh_arguments())
 
-    /// This process's environment as it is now.
+    /// Returns this process's current environment.
     static func environment() -> [SystemText] { list(mesh_environment()) }
 
     private static func list(_ pointers: UnsafeMutablePointer<UnsafeMutablePointer<CChar>?>) -> [SystemText] {

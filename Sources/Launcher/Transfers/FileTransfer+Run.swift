@@ -1,6 +1,6 @@
-// Runs a step of `mesh cp` in a process that has entered the workload's files.
+// Runs a step of `mesh cp` in a process that has entered the workload's mount namespace.
 //
-// Each path is opened with `RESOLVE_IN_ROOT`, so that no link leads out of the workload's root, not even one in /proc.
+// Every path is opened with `RESOLVE_IN_ROOT`, so that no symlink, even in /proc, can escape the workload's root.
 
 import CLinuxShims
 import Glibc
@@ -8,12 +8,12 @@ import SystemIO
 import Workloads
 
 extension FileTransfer {
-    /// The step for which this launch of a stopped instance was started.
+    /// The file transfer that this launch should run on a stopped instance, read from the environment; nil for a normal launch.
     static var ofLaunch: FileTransfer? {
         Directories.environment(variableName).flatMap(FileTransfer.init(variableValue:))
     }
 
-    /// - Parameter rights: nil for a program of the host.
+    /// Runs the transfer and exits. `rights` holds the image's user, and is nil for a host program.
     func run(rights: ImageRights?) -> Never {
         ChildProcess.resetSignals()
         let root = WorkloadRoot()
@@ -49,7 +49,7 @@ struct TransferFailure: Error {
     init(_ text: String) { self.text = text }
 
     init(_ action: String, _ path: [UInt8], _ reason: String = errorText(errno)) {
-        // A workload chooses its file names, and must not send control sequences to the user's terminal.
+        // Replace control characters, so that a workload can't send escape sequences to the user's terminal through file names.
         let shown: [UInt8] = path.map { $0 < 0x20 || $0 == 0x7F ? UInt8(ascii: "?") : $0 }
         text = "cannot \(action) \(String(decoding: shown, as: UTF8.self)): \(reason)"
     }

@@ -8,7 +8,7 @@ import Workloads
 struct TreePacker {
     private let root: WorkloadRoot
     private let directory: [UInt8]
-    /// The first name of each file with several, by its device and inode.
+    /// The first archived name of each hard-linked file, keyed by device and inode.
     private var firstNames: [[UInt64]: [UInt8]] = [:]
     private var isComplete: Bool = true
 
@@ -17,7 +17,7 @@ struct TreePacker {
         self.directory = directory
     }
 
-    /// - Returns: false if some entries were reported and left out.
+    /// Writes `name` and everything under it to the stream. Returns false if any entry was skipped because of an error.
     mutating func pack(_ name: [UInt8], followsLink: Bool) throws(TransferFailure) -> Bool {
         var pending: [[UInt8]] = try add(name, flags: followsLink ? 0 : O_NOFOLLOW).reversed()
         while let next = pending.popLast() {
@@ -30,7 +30,7 @@ struct TreePacker {
         return isComplete
     }
 
-    /// - Returns: the entries of a directory.
+    /// Writes the tar entry for `name`. Returns the paths of its children if it is a directory.
     private mutating func add(_ name: [UInt8], flags: Int32) throws(TransferFailure) -> [[UInt8]] {
         let path: [UInt8] = WorkloadRoot.joined(directory, name)
         let place: Int32 = try root.open(path, Int32(MESH_PLACE_ONLY) | flags)
@@ -93,7 +93,8 @@ struct TreePacker {
         return names.sorted { $0.lexicographicallyPrecedes($1) }
     }
 
-    /// The header has announced the size, so zeros replace the part of a file that can't be read.
+    /// Copies a file's contents to the stream. Any unreadable part is replaced with zeros, because the header has already stated
+    /// the size.
     private func copy(_ file: Int32, _ path: [UInt8], size: Int) throws(TransferFailure) {
         var (remaining, failure): (Int, TransferFailure?) = (size, nil)
         while remaining > 0 {

@@ -6,13 +6,14 @@ import SystemIO
 import Workloads
 
 struct TreeUnpacker {
-    /// Returns the user and group for an entry; nil if files can't be given away.
+    /// Returns the user and group that should own an entry, or nil if ownership can't be changed.
     typealias Owners = (TarHeader) -> (user: UInt32, group: UInt32)?
 
     private let root: WorkloadRoot
     private let directory: [UInt8]
     private let owners: Owners
-    /// Directories get their modes and times last, since their entries would be refused or change them.
+    /// The directories whose modes and times are set last, because the mode could block creating entries, and creating them
+    /// changes the times.
     private var directories: [(path: [UInt8], header: TarHeader)] = []
 
     init(_ root: WorkloadRoot, directory: [UInt8], owners: @escaping Owners) {
@@ -29,11 +30,11 @@ struct TreeUnpacker {
             defer { close(file) }
             try setAttributes(of: file, path, header)
         }
-        // The writer would fail on a closed pipe while it pads the stream.
+        // Drain the rest of the stream, so that the writer doesn't hit a closed pipe while writing its padding.
         while FileBytes.read(STDIN_FILENO, upTo: 1 << 16)?.isEmpty == false {}
     }
 
-    // MARK: The stream
+    // MARK: Reading the stream
 
     private func read(_ count: Int) throws(TransferFailure) -> [UInt8] {
         guard count > 0 else { return [] }
@@ -75,7 +76,7 @@ struct TreeUnpacker {
         return parts.filter { $0 != Array(".".utf8) }
     }
 
-    /// Opens the directory of an entry, and creates it if the stream doesn't list it.
+    /// Opens an entry's parent directory, creating it if the stream didn't include it.
     private func openParent(of parts: [[UInt8]]) throws(TransferFailure) -> Int32 {
         let flags: Int32 = Int32(MESH_PLACE_ONLY) | O_DIRECTORY
         let path: [UInt8] = parts.dropLast().reduce(directory) { WorkloadRoot.joined($0, $1) }
@@ -143,7 +144,7 @@ struct TreeUnpacker {
     }
 
     private func setAttributes(of file: Int32, _ path: [UInt8], _ header: TarHeader) throws(TransferFailure) {
-        // An id that the user namespace lacks gives EINVAL. The file then belongs to the workload's root.
+        // Ignore EINVAL, which means that the ID isn't mapped in the user namespace. The workload's root then owns the file.
         if let (user, group) = owners(header), fchown(file, user, group) < 0, errno != EINVAL {
             throw TransferFailure("set the owner of", path)
         }

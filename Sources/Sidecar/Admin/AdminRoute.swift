@@ -27,7 +27,7 @@ enum AdminRoute: String, CaseIterable {
         self.init(rawValue: "\(request.method == .get ? "GET" : "POST") \(request.path)")
     }
 
-    /// The response to a request that matches no route.
+    /// Returns the 404 or 405 response for a request that matches no route.
     static func refusal(of request: AdminRequest) -> AdminResponse {
         let other: String = request.method == .get ? "POST" : "GET"
         guard AdminRoute(rawValue: "\(other) \(request.path)") == nil else {

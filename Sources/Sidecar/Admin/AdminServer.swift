@@ -77,7 +77,7 @@ final class AdminServer {
         }
     }
 
-    /// Waits until the HTTP process has applied the current rules and reported its counts.
+    /// Calls `body` once the HTTP proxy process, if any, has applied the current rules and reported its counters.
     private func afterHTTPSync(_ body: @escaping () -> Void) {
         if let http = driver.http { http.sync { _ in body() } } else { body() }
     }
@@ -129,7 +129,7 @@ final class AdminServer {
         }
     }
 
-    // MARK: Changes
+    // MARK: Requests that change state
 
     /// Applies a configuration in canonical form, or returns an error and changes nothing.
     private func reload(_ body: [UInt8]) -> AdminResponse {
@@ -149,7 +149,7 @@ final class AdminServer {
                 try BesideMode.checkReload(from: old, to: new)
             } catch { return .text(409, "\(error)") }
         }
-        // Channels need a state, and a sidecar that has one keeps it while no key asks for it.
+        // Pub/sub channels require a state store. A sidecar that already has one keeps it even if no config key needs it any more.
         let fixed = old.fixedKeysChanged(in: new, keepsState: driver.replica.hasSlot)
         guard fixed.isEmpty else {
             return .text(409, "\(fixed.joined(separator: ", ")): cannot be changed without a restart")
@@ -204,7 +204,7 @@ final class AdminServer {
 }
 
 extension WorkloadConfiguration {
-    /// Every key, spelled as in the config file.
+    /// Writes the configuration as JSON, with keys spelled as in the config file.
     fileprivate func write(to json: inout JSONWriter) {
         json.member("workload", workload.name)
         json.member("namespace", workload.namespace)

@@ -5,16 +5,16 @@ import SidecarProtocol
 import SystemIO
 import Workloads
 
-/// Measures how long cuts take, and attributes them to policy changes.
+/// Measures how long it takes to cut connections (close them after they lose authorization), and attributes cuts to policy changes.
 final class CutTracker {
     private(set) var latencies = CutLatencies()
-    /// The change to the policy in force; nil while that is the first policy this sidecar has known.
+    /// The most recent policy change, or nil if the current policy is the first that this sidecar has seen.
     private(set) var policyChange: PolicyChange?
-    /// Flows that peers have cut as unauthorized since the last policy change, oldest first.
+    /// The connections that peers have closed as unauthorized since the last policy change, oldest first.
     private var recentCuts: [(flow: FlowID?, time: MonotonicTime)] = []
-    /// When the current input arrived or was due. Cut latency is measured from this time.
+    /// When the event being handled arrived or was due. Cut latency is measured from this time.
     private var inputTime = MonotonicTime(nanoseconds: 0)
-    /// Whether the current input is a peer's reset of a flow.
+    /// Whether the event being handled is a peer's reset of a connection.
     private var isHandlingReset = false
 
     func observe(cut reason: CloseReason) {
@@ -24,8 +24,7 @@ final class CutTracker {
     func observe(_ record: FlowRecord) {
         guard record.event == .close, record.reason?.isAuthorization == true else { return }
         let now = MonotonicTime.current()
-        // A local cut belongs to the current policy change; a peer may be ahead, and its cut belong to the
-        // next one.
+        // Remember cuts made by a peer: it may have received a newer policy first, so its cut may belong to the next policy change.
         if isHandlingReset {
             if recentCuts.count >= Limits.policyChangeFlowsMaximum { recentCuts.removeFirst() }
             recentCuts.append((record.flow, now))
@@ -42,12 +41,12 @@ final class CutTracker {
         for cut in recentCuts where change.causes(endAt: cut.time) {
             change.add(cut.flow, after: MonotonicTime.Duration(nanoseconds: 0))
         }
-        // Each cut is counted by one change only, however soon another follows.
+        // Clear the list, so that each cut is attributed to only one policy change, however soon the next follows.
         recentCuts = []
         policyChange = change
     }
 
-    /// Called before the core handles an input.
+    /// Records the start of an event. Call this before the sidecar core handles each input.
     func startInput(at time: MonotonicTime, isReset: Bool) {
         inputTime = time
         isHandlingReset = isReset

@@ -4,7 +4,7 @@ import SidecarLogic
 import SidecarProtocol
 import Transport
 
-/// `POST /drill`: measures how long cuts currently take on this sidecar.
+/// Handles `POST /drill`, which measures how long this sidecar currently takes to cut (forcibly close) connections.
 final class DrillHandler {
     private let driver: Driver
     /// The running drill, if any.
@@ -12,7 +12,7 @@ final class DrillHandler {
 
     init(_ driver: Driver) { self.driver = driver }
 
-    /// `POST /drill`. The body is the number of samples, or nothing.
+    /// Starts a drill. The request body is the number of samples, or empty for the default.
     func start(_ body: [UInt8], _ answer: @escaping (AdminResponse) -> Void) {
         let text = String(decoding: body, as: UTF8.self)
         guard let samples = text.isEmpty ? 100 : Int(text), (1...Limits.drillSamplesMaximum).contains(samples)

@@ -5,23 +5,23 @@ import SidecarProtocol
 import Transport
 import Workloads
 
-/// Counts that aren't a flow's.
+/// The sidecar's counters that aren't attributed to individual connections.
 struct SidecarCounters {
     var handshakes: UInt64 = 0
-    /// Callers that knew the key, and failed after it.
+    /// The number of handshakes that failed although the caller knew this sidecar's key.
     var failedHandshakes: UInt64 = 0
     var renewals: UInt64 = 0
     var renewalFailures: UInt64 = 0
-    /// Connections of the workload that were closed at once, since a limit was reached.
+    /// The number of the workload's connections that were closed immediately because a limit was reached.
     var refusedConnections: UInt64 = 0
-    /// Attempts to leave the mesh that weren't allowed.
+    /// The number of denied attempts to connect to destinations outside the mesh.
     var egressRefusals: UInt64 = 0
     var descriptorsMaximum = 1024
-    /// Steps of this process's confinement that the kernel refused.
+    /// The number of this process's sandboxing steps that the kernel rejected.
     var confinementFailures = 0
 }
 
-/// Flows by the two workloads at their ends, from the records that the core makes of them.
+/// Connection metrics, aggregated by source and destination workload from the core's flow records.
 struct FlowMetrics {
     struct Key: Hashable {
         var direction: FlowDirection
@@ -40,7 +40,7 @@ struct FlowMetrics {
             flowProtocol = record.port.protocol
         }
 
-        /// The key under which flows are counted once there are too many series.
+        /// Creates the catch-all key under which flows are counted once the limit on metric series is reached.
         init(overflow direction: FlowDirection, _ flowProtocol: FlowProtocol = .tcp) {
             self.direction = direction
             self.flowProtocol = flowProtocol
@@ -56,19 +56,19 @@ struct FlowMetrics {
     struct Totals {
         var opened: UInt64 = 0
         var closed: UInt64 = 0
-        /// Bytes of closed flows.
+        /// The bytes sent by flows that have closed.
         var sent: UInt64 = 0
         var received: UInt64 = 0
     }
 
     private(set) var totals: [Key: Totals] = [:]
-    /// Caches the last key: most records are of the same two workloads, and five strings take long to hash.
+    /// The most recently used key and its index. Most records have the same key, and hashing five strings is slow.
     private var last: (key: Key, index: Dictionary<Key, Totals>.Index)?
-    /// Flows that ended by another reason than their workloads'.
+    /// The number of flows that a sidecar closed, rather than a workload, by reason.
     private(set) var cuts: [CloseReason: UInt64] = [:]
     private(set) var refused: [CloseReason: UInt64] = [:]
     private(set) var denied: UInt64 = 0
-    /// Names that neither `calls` nor `egress` has.
+    /// The number of lookups that were denied because the name is in neither `calls` nor `egress`.
     private(set) var names: UInt64 = 0
 
     mutating func count(_ record: FlowRecord) {
@@ -87,7 +87,7 @@ struct FlowMetrics {
         }
     }
 
-    /// The totals, including the bytes that open flows have moved so far.
+    /// Returns the sorted totals, including the bytes that the `open` flows have transferred so far.
     func totals(with open: [FlowRecord]) -> [(key: Key, totals: Totals)] {
         var all = totals
         for record in open {
@@ -120,7 +120,7 @@ struct FlowMetrics {
 }
 
 extension CloseReason {
-    /// Ended by a sidecar and not by a workload.
+    /// Whether this reason means that a sidecar closed the flow, rather than a workload.
     fileprivate var isCut: Bool {
         switch self {
         case .finished, .workloadReset, .workloadRefused, .idle: false

@@ -6,7 +6,7 @@ import SystemIO
 import Transport
 import Workloads
 
-/// `GET /identity`, `GET /certificates` and `POST /renew`: the certificates of this sidecar and its peers.
+/// Handles `GET /identity`, `GET /certificates` and `POST /renew`, which concern the certificates of this sidecar and its peers.
 struct IdentityHandler {
     let driver: Driver
 
@@ -96,7 +96,7 @@ struct IdentityHandler {
         json.member("root_key_id", hex: peer.issuer.issuerKeyID)
     }
 
-    /// `POST /renew`: begins a renewal. The client then sees a new serial in `/identity`.
+    /// Handles `POST /renew` by starting a certificate renewal. The client sees the new serial number in `/identity` once it completes.
     func renew() -> AdminResponse {
         guard let serial = driver.identity.credentials?.current.certificate.serial else {
             return .text(503, "no certificate has been issued yet")

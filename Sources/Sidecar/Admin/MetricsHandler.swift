@@ -7,7 +7,7 @@ import SystemIO
 import Transport
 import Workloads
 
-/// `GET /metrics`: uses the names of Linkerd's and Istio's TCP metrics if they fit.
+/// Handles `GET /metrics`. Metrics use the names of Linkerd's and Istio's TCP metrics where those apply.
 struct MetricsHandler {
     let driver: Driver
 
@@ -267,7 +267,7 @@ struct MetricsHandler {
             "Channel messages that this sidecar denied under the domain's policy.", counts.denied)
     }
 
-    // MARK: Metrics
+    // MARK: Callee, policy and identity metrics
 
     private func writeInstances(to text: inout MetricsText) {
         let all = driver.core.status.calls.flatMap { call in call.instances.map { (call.target, $0) } }

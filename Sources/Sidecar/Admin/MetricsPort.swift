@@ -1,7 +1,7 @@
-// `--metrics-port`: the read-only routes that Prometheus and the kubelet need over TCP.
+// Serves `--metrics-port`: the read-only routes that Prometheus and the kubelet need over TCP.
 //
-// The port is open to the network, and this process has keys. A request is therefore only compared with the known request
-// lines, and never reaches an HTTP parser.
+// The port is exposed to the network, and this process holds private keys. So requests are only compared with the known request
+// lines, and never reach an HTTP parser.
 
 import CLinuxShims
 import Glibc
@@ -15,14 +15,14 @@ import Workloads
 
 final class MetricsPort {
     private let driver: Driver
-    /// The oldest first.
+    /// The accepted connections, oldest first.
     private var connections: [any Channel] = []
 
     private static let connectionsMaximum: Int = 32
 
     private init(_ driver: Driver) { self.driver = driver }
 
-    /// Does nothing unless the port is configured.
+    /// Starts listening on the metrics port, if one is configured.
     static func open(driver: Driver) throws(SystemError) {
         guard let number = driver.core.configuration.metricsPort else { return }
         let socket: Int32 = mesh_publish([UInt8](), 0, number, 1)
@@ -37,7 +37,7 @@ final class MetricsPort {
 
     private func accept(_ channel: any Channel) throws {
         connections.removeAll { !$0.isActive }
-        // Idle connections must not lock Prometheus out.
+        // Evict the oldest connection at the limit, so that idle connections can't lock Prometheus out.
         if connections.count >= Self.connectionsMaximum { connections.removeFirst().close(promise: nil) }
         connections.append(channel)
         try channel.pipeline.syncOperations.addHandler(Connection(self))
@@ -58,7 +58,8 @@ final class MetricsPort {
         }
     }
 
-    /// A Pod's application waits here in its stop hook, so that it serves its open connections to their end.
+    /// Responds once the sidecar has drained or `deadline` has passed. A Pod's stop hook waits on this, so that its application
+    /// finishes serving open connections.
     private func awaitDrain(
         until deadline: MonotonicTime, on channel: any Channel, _ answer: @escaping (AdminResponse) -> Void
     ) {
@@ -74,7 +75,7 @@ final class MetricsPort {
         typealias InboundIn = ByteBuffer
 
         private let port: MetricsPort
-        /// Nil once the request's head is complete.
+        /// The bytes of the request head received so far, or nil once the head is complete.
         private var received: [UInt8]? = []
         private var timer: Scheduled<Void>?
 

@@ -7,8 +7,8 @@ import SystemIO
 import Transport
 import Workloads
 
-/// `POST /ping`: the sidecar's view of another workload, and the round-trip time to it. `POST /ping/large`:
-/// whether full-size packets arrive.
+/// Handles `POST /ping`, which reports the sidecar's view of another workload and the round-trip time to it, and `POST
+/// /ping/large`, which tests whether full-size packets arrive.
 final class PingHandler {
     private static let pingTimeout = TimeAmount.seconds(4)
     private static let pongTimeout = TimeAmount.seconds(2)
@@ -17,7 +17,7 @@ final class PingHandler {
 
     init(_ driver: Driver) { self.driver = driver }
 
-    /// - Parameter body: `namespace/name`.
+    /// Handles `POST /ping`. The body names the target workload as `namespace/name`.
     func ping(_ body: [UInt8], _ answer: @escaping (AdminResponse) -> Void) {
         guard let name = Self.name(in: body, answer) else { return }
         guard driver.stage == .ready, let view = driver.core.view(of: name, at: Now.current()) else {
@@ -31,7 +31,7 @@ final class PingHandler {
         awaitSession(with: name, until: .now() + Self.pingTimeout, answer)
     }
 
-    /// - Parameter body: `namespace/name` of a workload with which there is a session.
+    /// Handles `POST /ping/large`. The body is the `namespace/name` of a workload with which this sidecar has a session.
     func pingLarge(_ body: [UInt8], _ answer: @escaping (AdminResponse) -> Void) {
         guard let name = Self.name(in: body, answer) else { return }
         guard let id = driver.core.view(of: name, at: Now.current())?.session?.link,
@@ -51,7 +51,7 @@ final class PingHandler {
         return nil
     }
 
-    /// Waits until there is a session, and the callee has sent its verdicts.
+    /// Waits until there is a session with `name` and the callee has sent its per-port access decisions, then measures the round trip.
     private func awaitSession(
         with name: WorkloadName, until deadline: NIODeadline, _ answer: @escaping (AdminResponse) -> Void
     ) {
@@ -71,14 +71,14 @@ final class PingHandler {
         guard let id = view?.session?.link, let link = driver.sessions.links[id] else {
             return answer(response(name, roundTrip: nil))
         }
-        // The other instances aren't awaited: their results appear in later answers.
+        // Ping the other instances without waiting. Their round-trip times appear in later responses.
         for other in view?.instances ?? [] where other.link != id {
             driver.sessions.links[other.link]?.ping { _ in }
         }
         ping(link, isLarge: false) { [unowned self] in answer(response(name, roundTrip: $0)) }
     }
 
-    /// - Parameter answered: is called once; with nil if no answer has come in time.
+    /// Pings the peer on `link`. Calls `answered` exactly once, with the round-trip time, or with nil after a timeout.
     private func ping(
         _ link: PeerLink, isLarge: Bool, _ answered: @escaping (MonotonicTime.Duration?) -> Void
     ) {
@@ -142,7 +142,7 @@ final class PingHandler {
         }
     }
 
-    /// For `mesh ping`: all instances, including those that take no flows.
+    /// Writes all of the callee's instances for `mesh ping`, including those that receive no connections.
     private func writeAllInstances(of view: PeerView, to json: inout JSONWriter) {
         json.member("instances", array: view.instances) { writer, known in
             writer.object {

@@ -1,14 +1,14 @@
-// Effects of the signed policy here: the latency of cuts, and the flows that its last change ended.
+// Metrics for the signed policy: how quickly unauthorized flows are closed, and which flows the last policy change closed.
 
 import Identity
 import Primitives
 import SidecarProtocol
 import Transport
 
-/// The time from a permission's withdrawal until the flow's socket was closed, by reason.
+/// Histograms of the time from withdrawing a flow's permission to closing its socket, by reason.
 struct CutLatencies {
     private struct Histogram {
-        /// A count for each bound, and one for values above the last.
+        /// The count for each bucket in `bounds`, plus one for values above the last bound.
         var counts = [UInt64](repeating: 0, count: CutLatencies.bounds.count + 1)
         var sum = 0.0
     }
@@ -47,16 +47,16 @@ struct CutLatencies {
     }
 }
 
-/// The flows that a policy change ended here, for `mesh policy apply` to report.
+/// The flows that a policy change closed on this sidecar, which `mesh policy apply` reports.
 struct PolicyChange {
     let head: PolicyHead
     private(set) var flowCount = 0
-    /// The ids of some cut flows, so that a flow that both ends report is counted once.
+    /// The IDs of the closed flows, up to a limit, so that a flow that both ends report is counted only once.
     private(set) var flows: [FlowID] = []
-    /// The time until the last flow was cut.
+    /// The time from the policy change until the last affected flow was closed.
     private(set) var duration = MonotonicTime.Duration(nanoseconds: 0)
 
-    /// When the policy was adopted, by CLOCK_BOOTTIME.
+    /// When this sidecar adopted the policy, on CLOCK_BOOTTIME.
     let adoptedAt: MonotonicTime
 
     init(head: PolicyHead, at now: MonotonicTime) {
@@ -64,7 +64,8 @@ struct PolicyChange {
         adoptedAt = now
     }
 
-    /// Whether this change caused a flow's end at `time`. A peer may get the policy sooner or later, and cuts at its own time.
+    /// Returns whether a flow that closed at `time` is attributed to this change. The window extends both ways, because a peer
+    /// may receive the policy earlier or later.
     func causes(endAt time: MonotonicTime) -> Bool {
         max(time - adoptedAt, adoptedAt - time) <= PolicyChange.spread
     }
@@ -91,8 +92,8 @@ extension CloseReason {
 }
 
 extension Limits {
-    /// Flows cut by the last policy change that are reported with their ids.
+    /// The maximum number of flow IDs that are reported for the last policy change.
     static let policyChangeFlowsMaximum = 256
-    /// A policy that a sidecar keeps for its replacement; larger ones are fetched from the node again.
+    /// The size of the largest policy that a sidecar saves for its replacement. Larger ones are fetched from the node again.
     static let instancePolicyBytesMaximum = 1 << 20
 }

@@ -1,11 +1,11 @@
-// `/replace`: stops this sidecar so that its launcher can start the currently installed executable.
+// Handles `/replace`, which stops this sidecar so that its launcher can start the currently installed executable.
 //
 // Theory of operation
 //
-//   leave the balancing ──► callers' connections end ──► stop accepting ──► last requests end ──► exit
+//   leave load balancing ──► callers' connections close ──► stop accepting ──► last requests finish ──► exit
 //
-//   The listeners stay open in the launcher, so new connections wait in their queues. A gateway doesn't exit: it stops
-//   accepting, the launcher starts the next one beside it, and it ends with its last client.
+//   The launcher holds the listeners open, so new connections wait in their backlogs. A gateway doesn't exit immediately: it
+//   stops accepting, the launcher starts its successor alongside it, and it exits when its last client disconnects.
 
 import Glibc
 import Logging
@@ -31,7 +31,7 @@ final class ReplaceHandler {
             && driver.launcher.protocolLevel >= LaunchProtocolLevel.handingOver
     }
 
-    /// `GET`: returns the information needed to plan a replacement.
+    /// Handles `GET /replace`, which returns the information needed to plan a replacement.
     func describe(_ answer: @escaping (AdminResponse) -> Void) {
         func complete(_ role: String?) {
             answer(
@@ -46,7 +46,7 @@ final class ReplaceHandler {
         state.role(complete)
     }
 
-    /// `POST`: starts the replacement. The body is the drain timeout for callers' connections, in seconds.
+    /// Handles `POST /replace`, which starts the replacement. The body is the drain timeout for callers' connections, in seconds.
     func replace(_ body: [UInt8]) -> AdminResponse {
         guard let seconds = UInt16(String(decoding: body, as: UTF8.self)) else {
             return .text(400, "request body must be a number of seconds from 0 to 65535")
@@ -55,7 +55,7 @@ final class ReplaceHandler {
         isReplacing = true
         driver.logger.info("handing over to a replacement sidecar")
         let deadline = NIODeadline.now() + .seconds(Int64(seconds))
-        // Runs after the answer is sent.
+        // Defer the work, so that it runs after the response has been sent.
         driver.loop.assumeIsolated().scheduleTask(in: .milliseconds(1)) { [self] in
             guard !handsOver else { return handOver() }
             driver.sessions.leave { [self] in
@@ -68,7 +68,7 @@ final class ReplaceHandler {
     private func drainAndStop() {
         driver.dials.handOverListeners()
         driver.ports.stopAccepting()
-        // An eventual replica restarts under the same name, so it needn't announce that it is leaving.
+        // Only a strongly consistent replica announces that it is leaving. An eventually consistent one restarts under the same name.
         if driver.replica.isStrong { driver.replica.leave() }
         func isQuiet() -> Bool {
             driver.router.flows.isEmpty && driver.router.closingCount == 0
@@ -83,7 +83,7 @@ final class ReplaceHandler {
         driver.admin.releaseSocket()
         driver.launcher.send(.handsOver)
         let deadline = NIODeadline.now() + Self.gatewayDrainDuration
-        // The last clients that were accepted are still on their way to this loop.
+        // Wait a second first, because the most recently accepted clients may not have reached this event loop yet.
         driver.loop.assumeIsolated().scheduleTask(in: .seconds(1)) { [self] in
             wait(
                 until: deadline, every: .seconds(1),

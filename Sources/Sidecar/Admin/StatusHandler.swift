@@ -9,7 +9,7 @@ import SystemIO
 import Transport
 import Workloads
 
-/// `GET /status`: a summary of the sidecar's state.
+/// Handles `GET /status`, which returns a summary of the sidecar's state.
 struct StatusHandler {
     let driver: Driver
 
@@ -78,7 +78,7 @@ struct StatusHandler {
         json.member("ready", driver.stage == .ready && driver.identity.hasValidCertificate)
         json.member("address", driver.core.ownAddress?.description)
         json.member("launcher_pid", getppid())
-        // Without a program this process does the work.
+        // A gateway has no program, so report the sidecar's own PID as the workload's.
         if let process = driver.isGateway ? getpid() : driver.program.processID {
             json.member("workload_pid", process)
         }
@@ -149,7 +149,7 @@ struct StatusHandler {
         }
     }
 
-    /// Writes the peers that the program shares channels with now, and the state of each.
+    /// Writes the peers that currently publish to or subscribe to the program's channels, with their message counts.
     private func writeChannelPeers(to json: inout JSONWriter) {
         guard driver.core.configuration.hasChannels else { return }
         let heard = driver.channels.publishers.values.sorted { $0.peer < $1.peer }

@@ -1,4 +1,4 @@
-// Additional system calls that the admin socket's answers need.
+// The additional system calls that the admin socket's handlers need.
 
 import CLinuxShims
 import Glibc

@@ -1,15 +1,16 @@
-// `lan: discover`: relays mDNS and SSDP between the workload and the private networks that the host is in.
+// Implements `lan: discover`, which relays mDNS and SSDP between the workload and the host's private networks.
 //
 // Theory of operation
 //
-//   workload ── packet socket in W ──▶ the host's address in place of its own ──▶ the group, on each network
-//   workload ◀── raw socket in W ───── with the sender's own address ◀─────────── the group, from each network
+//   workload ── packet socket in its namespace ──▶ source rewritten to the host ──▶ the group, on each network
+//   workload ◀── raw socket in its namespace ───── original source preserved ◀───── the group, from each network
 //
-//   A search is answered at the port that it came from. So a search of the workload leaves by a socket of its own, whose answers go
-//   to the port that asked. A search from outside is shown to the workload as one of a stand-in, whose answers go to the asker.
+//   Replies to a search go to its source port. So each of the workload's searches is sent from a separate socket, whose replies
+//   are forwarded to the querying port. A search from the LAN reaches the workload from a proxy socket, whose replies are
+//   forwarded to the original sender.
 //
-//   Nothing passes from one network to another. A message that was just relayed isn't relayed back, since the host's sockets hear
-//   what they send, and the program may be a reflector.
+//   Nothing is relayed between networks. A message that was just relayed isn't relayed back, because the host's sockets receive
+//   their own multicasts, and the program may be a reflector.
 
 import CLinuxShims
 import Glibc
@@ -24,7 +25,7 @@ import Workloads
 
 final class DiscoveryRelay {
     private struct Network: Hashable {
-        /// The host's own address in it, and its prefix.
+        /// The host's address and prefix length in this network.
         var addresses: IPNetwork
         var device: Int32
     }
@@ -39,9 +40,9 @@ final class DiscoveryRelay {
     private let raw: Int32
     private var watch: DiscoverySocket?
     private var members: [Membership: DiscoverySocket] = [:]
-    /// Keyed by the endpoint that a search came from, the workload's or a neighbour's.
+    /// The sockets that relay replies to searches, keyed by the source endpoint of the search (the workload's or a LAN peer's).
     private var searches: [Endpoint: DiscoverySocket] = [:]
-    /// When messages went out, as the host's sockets hear them, or came in; by their hashes.
+    /// When recent messages were relayed out (`echoes`) or in (`arrivals`), keyed by message hash, for detecting loops.
     private var echoes: [Int: MonotonicTime] = [:]
     private var arrivals: [Int: MonotonicTime] = [:]
     private var last: (datagram: DiscoveryDatagram, time: MonotonicTime)?
@@ -52,7 +53,8 @@ final class DiscoveryRelay {
     private static let searchesMaximum = 64
     private static let searchLife = MonotonicTime.Duration.seconds(10)
     private static let echoDuration = MonotonicTime.Duration.milliseconds(500)
-    /// A program that sends by each of its devices does so at once.
+    /// The window in which an identical datagram is dropped as a duplicate. A program that sends on each of its devices does so
+    /// within it.
     private static let twinDuration = MonotonicTime.Duration.milliseconds(10)
 
     init(_ driver: Driver, own: IPAddress) throws(SystemError) {
@@ -70,7 +72,7 @@ final class DiscoveryRelay {
 
     private var now: MonotonicTime { MonotonicTime.current() }
 
-    // MARK: From the workload
+    // MARK: Relaying from the workload
 
     private func sent(_ datagram: DiscoveryDatagram) {
         guard let group = DiscoveryGroup(datagram.destination), driver.core.mayLeave else { return }
@@ -89,7 +91,7 @@ final class DiscoveryRelay {
         }
     }
 
-    /// The socket of the host by which this port of the workload searches.
+    /// Returns the host socket that relays searches from the workload's endpoint `asker`, creating it if necessary.
     private func search(of asker: Endpoint) -> DiscoverySocket? {
         socket(for: asker) { () throws(SystemError) in
             try DiscoverySocket(
@@ -105,7 +107,7 @@ final class DiscoveryRelay {
         }
     }
 
-    // MARK: From the networks
+    // MARK: Relaying from the LAN
 
     private func heard(_ data: [UInt8], from sender: Endpoint?, as membership: Membership) {
         let group = membership.group
@@ -123,7 +125,7 @@ final class DiscoveryRelay {
         } else {
             arrivals[data.hashValue] = now
         }
-        // The program may have joined the group on either of its devices.
+        // Deliver on both of the workload's devices, because the program may have joined the multicast group on either.
         let veth: Int32? =
             driver.network?.datapath == .veth
             ? WorkloadDevice.indexes.last { mesh_send_multicast_by(raw, $0, 255) == 0 } : nil
@@ -133,7 +135,7 @@ final class DiscoveryRelay {
         }
     }
 
-    /// The socket in W that takes the workload's answers for this neighbour.
+    /// Returns the proxy socket in the workload's namespace that receives the workload's replies for the LAN peer `asker`.
     private func standIn(for asker: Endpoint, as membership: Membership) -> DiscoverySocket? {
         socket(for: asker) { () throws(SystemError) in
             try DiscoverySocket(
@@ -160,7 +162,7 @@ final class DiscoveryRelay {
 
     // MARK: Sockets
 
-    /// If there are too many sockets, the one that has been idle for longest is evicted.
+    /// Returns the socket for `asker`, creating it with `make` if necessary. At the limit, the least recently used socket is evicted.
     private func socket(for asker: Endpoint, make: () throws(SystemError) -> DiscoverySocket)
         -> DiscoverySocket?
     {
@@ -176,7 +178,7 @@ final class DiscoveryRelay {
         return searches[asker]
     }
 
-    /// Follows changes of the host's networks, and drops expired entries.
+    /// Updates the multicast memberships to match the host's networks, and drops expired entries. Runs every five seconds.
     private func review() {
         let wanted = DiscoveryRelay.networks().flatMap { network in
             DiscoveryGroup.allCases.map { Membership(network: network, group: $0) }
@@ -198,7 +200,8 @@ final class DiscoveryRelay {
         driver.socketEvents.later(.seconds(5)) { [weak self] in self?.review() }
     }
 
-    /// The socket is bound to the group's address, so unicast still reaches the host's own daemons.
+    /// Joins a multicast group on one network. The socket is bound to the group's address, so unicast still reaches the host's
+    /// own daemons.
     private func join(_ membership: Membership) throws(SystemError) -> DiscoverySocket {
         let group = membership.group.endpoint
         return try DiscoverySocket(

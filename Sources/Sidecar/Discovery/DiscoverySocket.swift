@@ -1,4 +1,4 @@
-// A socket of the relay for mDNS and SSDP, on the event loop.
+// A socket of the mDNS and SSDP relay, driven by the event loop.
 
 import Glibc
 import Identity
@@ -11,15 +11,17 @@ final class DiscoverySocket: SocketHandler {
     let descriptor: Int32
     var lastUse = MonotonicTime.current()
     private let events: SocketEvents
-    /// The sender is nil for a packet socket.
+    /// Called with each received datagram and its sender. The sender is nil for a packet socket.
     private let received: ([UInt8], Endpoint?) -> Void
     private var isOpen = true
 
     private static let batch = 32
 
+    /// Configures a socket and starts reading from it.
+    ///
     /// - Parameters:
-    ///   - descriptor: non-blocking, and this object's from now on.
-    ///   - prepare: false, with errno, where the socket can't be used.
+    ///   - descriptor: a non-blocking socket, which this object takes ownership of.
+    ///   - prepare: configures the socket; returns false with errno set on failure.
     init(
         _ descriptor: Int32, events: SocketEvents, prepare: (Int32) -> Bool,
         received: @escaping ([UInt8], Endpoint?) -> Void
@@ -35,7 +37,7 @@ final class DiscoverySocket: SocketHandler {
         }
     }
 
-    /// A blank UDP socket of the host's network.
+    /// Returns a new unbound UDP socket in the host's network namespace, or -1.
     static func ofHost() -> Int32 {
         Socket.make(AF_INET, .datagrams, isBlocking: false) ?? -1
     }

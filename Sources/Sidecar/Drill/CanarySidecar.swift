@@ -1,4 +1,4 @@
-// A canary, one end of a drill: a sidecar's core and its sessions, without a workload.
+// A canary: a synthetic sidecar with a core and sessions but no workload. Two of them form the ends of a drill.
 
 import Identity
 import NIOCore
@@ -9,8 +9,8 @@ import SystemIO
 import Transport
 import Workloads
 
-/// Runs the core of a canary as `Driver` runs the workload's: its inputs, its links, and its flows up to
-/// where a socket of a workload would begin.
+/// Drives a canary's core the way `Driver` drives the real one, including its inputs, peer links and flows, but without any
+/// workload sockets.
 final class CanarySidecar: PeerLinkDelegate {
     let side: CutDrill.Side
     private let events: SocketEvents
@@ -18,16 +18,16 @@ final class CanarySidecar: PeerLinkDelegate {
     private let credentials: CredentialSource
     private var links: [LinkID: PeerLink] = [:]
     private var ends: [FlowHandle: CanaryEnd] = [:]
-    /// Inbound flows that the core may deliver, by their handle.
+    /// The inbound flows that await the core's decision to deliver them, keyed by handle.
     private var opening: [FlowHandle: (link: LinkID, stream: StreamID)] = [:]
     private var inputs: [SidecarCore.Input] = []
     private var isHandling = false
     private var lastFlow: UInt64 = 0
     private var acceptedCount: UInt64 = 0
-    /// The canary's announcements and certificates.
+    /// The announcements and certificates that the canary's core has asked to register.
     private(set) var announced: (records: [[UInt8]], certificates: [[UInt8]]) = ([], [])
 
-    /// Called when an end of a flow opens, moves bytes, or is cut. The stream names the flow at both ends.
+    /// Called when this end of a flow opens, transfers bytes or is cut. The stream ID identifies the flow at both ends.
     var onEvent: (Event, StreamID) -> Void = { _, _ in }
 
     enum Event {
@@ -62,7 +62,7 @@ final class CanarySidecar: PeerLinkDelegate {
         isHandling = false
     }
 
-    /// Lets the core do what is due.
+    /// Fires the core's timer if it is due, and writes test data on each flow.
     func tick() {
         if let deadline = core.nextDeadline, deadline <= MonotonicTime.current() { feed(.deadline) }
         for end in ends.values { end.write() }
@@ -79,7 +79,7 @@ final class CanarySidecar: PeerLinkDelegate {
                 destination: Endpoint(callee.address, port.port), port.protocol))
     }
 
-    /// Whether the callee has said that the port is open, and has heard of nothing else since.
+    /// Returns whether the callee's latest access decision for `port` is to allow it.
     func isPermitted(_ port: ServicePort) -> Bool {
         core.status.calls.first?.verdicts.contains { $0.port == port && $0.verdict == .allow } == true
     }
@@ -111,7 +111,7 @@ final class CanarySidecar: PeerLinkDelegate {
                 id: id, target: target, credential: credentials.current, on: events, delegate: self)
         case .closeLink(let id, let reason): links.removeValue(forKey: id)?.close(reason)
         case .send(let id, let frame): send(frame, on: id)
-        // Each canary has a single instance, which gets an offered flow at once.
+        // A canary has a single instance, so an offered flow is opened immediately.
         case .openStream(let flow, let id, let open, let permit),
             .offerStream(let flow, let id, let open, let permit):
             openStream(flow, id, open, permit)
@@ -194,12 +194,12 @@ final class CanarySidecar: PeerLinkDelegate {
     }
 }
 
-/// Stands in for a canary flow's workload: writes a little on request, and takes all input.
+/// Simulates the workload at one end of a canary flow: writes a small chunk on request, and consumes all input.
 final class CanaryEnd: StreamEnd {
     private let link: PeerLink
     private let permit: FlowPermit
     var stream: StreamID?
-    /// Bytes that the permit has let through, in either direction.
+    /// Called with the number of bytes that the flow's permit has allowed through, in either direction.
     var onMove: (Int) -> Void = { _ in }
     private var isBlocked = false
 

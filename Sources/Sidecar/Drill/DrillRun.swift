@@ -1,12 +1,11 @@
-// A drill on this sidecar's own event loop: canary flows through sessions, permits and TCP as real ones
-// go, beside whatever traffic there is.
+// Runs a drill, which measures how quickly revoked flows are closed. Synthetic (canary) flows use sessions, permits and TCP like
+// real ones, on this sidecar's event loop and alongside its real traffic.
 //
 // Theory of operation
 //
-//   Two canaries (`CanaryPair`) meet over loopback TCP: each has a core, permits and a decision epoch of
-//   its own, so a withdrawn canary permission re-decides canary flows and no other. What they share with
-//   the real flows is the code, the event loop and the kernel, which is what the drill measures. Each
-//   millisecond both ends of each flow write 256 bytes.
+//   Two canaries (`CanaryPair`) connect over loopback TCP. Each has its own core, permits and decision epoch, so withdrawing a
+//   canary's permission reevaluates only canary flows. They share the code, the event loop and the kernel with real flows, and
+//   those are what the drill measures. Both ends of each flow write 256 bytes every millisecond.
 
 import Identity
 import NIOCore
@@ -31,7 +30,7 @@ final class DrillRun {
     private var drill: CutDrill
     private var finished: ((Outcome) -> Void)?
 
-    /// - Parameter finished: called once, on the loop.
+    /// Sets up a drill. `finished` is called once with the outcome, on the event loop.
     init(
         samples: Int, on events: SocketEvents, finished: @escaping (Outcome) -> Void
     ) throws {
@@ -56,7 +55,7 @@ final class DrillRun {
             side.onEvent = { [unowned self, unowned side] in happened($0, $1, at: side.side) }
         }
         callee.feed(.listening(listener?.endpoints ?? []))
-        // A first dial makes the caller want its callee, whose announcement it is then given.
+        // Dial once so that the caller looks up its callee, then supply the callee's announcement.
         caller.dial(CanaryPair.port)
         introduce()
         tick()

@@ -20,7 +20,7 @@ final class CredentialRenewer {
 
     init(_ driver: Driver) { self.driver = driver }
 
-    /// Whether a runner started this launch; the runner gives each of its launches a number.
+    /// Whether a runner started this launch, as shown by the instance number that it sets in the environment.
     var isManaged: Bool { getenv(MeshPaths.instanceNumberName) != nil }
 
     var hasValidCertificate: Bool {
@@ -28,10 +28,10 @@ final class CredentialRenewer {
         return Now.current().wall < credential.validUntil
     }
 
-    /// Requests a certificate for new keys, which limits the lifetime of stolen keys. Only one request is in
-    /// flight at a time, because a recovering issuer would respond to every queued request.
+    /// Requests a certificate for new keys, which limits the lifetime of stolen keys. Only one request is in flight at a time,
+    /// because a recovering issuer would respond to every queued request.
     ///
-    /// - Parameter joins: run beside other instances of the name, whatever their configuration.
+    /// - Parameter joins: whether to run alongside other instances with the same name, even if their configuration differs.
     func requestCredential(joins: Bool = false) {
         guard !isRequestInFlight else { return }
         isRequestInFlight = true
@@ -52,8 +52,8 @@ final class CredentialRenewer {
                         bundle: issued.bundle, staticKey: staticKey, signingKey: signingKey,
                         policyHead: issued.policyHead, discoveryKey: issued.discoveryKey))
             case .failure(.refused) where !joins && (credentials != nil || driver.launch.incarnation > 1):
-                // An instance that already had a certificate keeps its name, even if other instances have
-                // started since.
+                // Retry with `joins`, so that an instance that already had a certificate keeps its name even if other instances
+                // have started since.
                 requestCredential(joins: true)
             case .failure(let failure): handleFailure("\(failure)")
             }
@@ -136,8 +136,7 @@ final class CredentialRenewer {
 
     func reportDraining(then done: @escaping () -> Void) {
         let key = SigningKeyPair(seed: .random())
-        // The request only tells the issuer that this instance drains. Its current certificate stays in
-        // use.
+        // This request only tells the issuer that the instance is draining. The current certificate stays in use.
         issuer.request(
             makeRequest(X25519KeyPair(secret: .random()), key, joins: true), signedBy: key,
             timeout: .seconds(1)

@@ -18,7 +18,7 @@ final class DatagramRouter: DatagramOwner {
     private var associations: Set<FlowHandle> = []
     private var isSweepScheduled = false
     private var eviction = AssociationEviction()
-    /// Sockets for ICMP port unreachable, created on first use.
+    /// The sockets for sending ICMP port unreachable messages, created on first use.
     private var errorSockets: [SocketKind: Int32] = [:]
     private var stackListeners: [Endpoint: DatagramListener] = [:]
 
@@ -32,7 +32,7 @@ final class DatagramRouter: DatagramOwner {
             })
     }
 
-    /// Routes a datagram that the workload sent to a VIP through its TAP device.
+    /// Routes a datagram that the workload sent to a peer's virtual IP through its TAP device.
     func receive(_ datagram: [UInt8], from source: Endpoint, to destination: Endpoint) {
         let listener = stackListeners[destination]
         if let association = callerPorts.framed(from: destination, to: source, orAnyPort: listener == nil) {
@@ -44,7 +44,7 @@ final class DatagramRouter: DatagramOwner {
 
     func holdUnserved(_ bytes: ByteBuffer, from source: Endpoint, to destination: Endpoint) {
         let dial = RefusedDial(source: source, destination: destination, .udp)
-        // The copy lets the much larger buffer of the read be released.
+        // Copy the datagram, so that the much larger read buffer can be released.
         let datagram = ByteBuffer(bytes: bytes.readableBytesView)
         driver.dials.hold(dial) { [unowned self] in
             if let listener = stackListeners[destination] ?? listeners[destination], listener.isServed {
@@ -122,7 +122,7 @@ final class DatagramRouter: DatagramOwner {
     }
 
     func sendPortUnreachable(source: Endpoint, destination: Endpoint) {
-        // On `slirp` the workload's datagrams arrive through its TAP device, not through M.
+        // With the `slirp` datapath, the workload's datagrams arrive through its TAP device, so the user-space stack sends the error.
         if driver.network?.datapath == .slirp {
             driver.tap.stack?.refuse(datagramFrom: source, to: destination)
             return
@@ -171,9 +171,9 @@ final class DatagramRouter: DatagramOwner {
         link.attach(stream, permit: permit, end: association)
     }
 
-    /// On `slirp` a socket in W can't have the address by which the program dials the caller, nor a port that
-    /// the program has itself. If that matters, the datagrams go through the TAP, unless the program listens
-    /// on 127.0.0.1 alone.
+    /// Delivers the association's datagrams as frames through the TAP device if necessary, and returns whether it does. With
+    /// `slirp`, a socket in the workload's namespace can't use the address at which the program dials the caller, or a port that
+    /// the program has bound. The TAP isn't used if the program listens only on 127.0.0.1.
     private func openAsFrames(_ association: InboundAssociation, _ routes: WorkloadRoutes) -> Bool {
         guard driver.network?.datapath == .slirp, let stack = driver.tap.stack, let caller = routes.caller,
             let destination = routes.first.first?.destination,
@@ -198,7 +198,7 @@ final class DatagramRouter: DatagramOwner {
 
     func removeAssociation(_ id: FlowHandle) { associations.remove(id) }
 
-    /// Sweeps all associations every few seconds, instead of keeping a timer for each.
+    /// Schedules a sweep of all UDP associations every few seconds, which avoids a timer for each.
     private func scheduleSweep() {
         guard !isSweepScheduled else { return }
         isSweepScheduled = true

@@ -1,11 +1,11 @@
-// After the program's exit: delivers the bytes that its sockets had accepted, and frees everything that a
-// successor needs.
+// Drains the sidecar after the program has exited: delivers the data that the program's sockets had accepted, and releases
+// everything that the next instance needs.
 //
 // Theory of operation
 //
 //   start ───▶ stop listening ──▶ measure the backlog ──┬── done, or given up ──▶ stop
 //                                        ▲              │
-//                                        └──── wait ────┘  with bytes left: release the state and the name, tell the launcher
+//                                        └──── wait ────┘  if bytes remain: release the state and name, notify the launcher
 //
 //   `DrainSchedule` decides how long to wait. Sessions, permits and the policy stay in force throughout.
 
@@ -26,11 +26,11 @@ private struct DrainState {
     var schedule: DrainSchedule
     /// The backlog at the last check.
     var backlog = DrainBacklog()
-    /// The links whose peers hadn't received everything at the last check.
+    /// The peer links that still had unacknowledged data at the last check.
     var unconfirmedLinks: Set<LinkID> = []
-    /// The reasons of the connections that were lost while bytes were left.
+    /// The close reasons of connections that were lost with data still undelivered.
     var losses: [CloseReason] = []
-    /// The bytes in the exited program's own sockets, and when they were counted.
+    /// The bytes still queued in the exited program's sockets, and when they were counted.
     var closingBytes: (count: Int, at: MonotonicTime)?
     /// The deadline for a leadership transfer, or nil until the replica starts leaving.
     var leadsUntil: MonotonicTime?
@@ -39,30 +39,30 @@ private struct DrainState {
 }
 
 final class Drainer {
-    /// A shorter drain ends before a successor could start.
+    /// How long a drain must last before resources are handed over. A shorter drain finishes before the next instance could start.
     private static let handoverDelay = MonotonicTime.Duration.milliseconds(50)
     private static let leaderTimeout = MonotonicTime.Duration.milliseconds(300)
-    /// Counting the program's closed sockets walks the kernel's table of all connections, which takes
-    /// milliseconds.
+    /// The minimum interval between counts of the program's closed sockets. Each count scans the kernel's whole connection table,
+    /// which takes milliseconds.
     private static let closingBytesInterval = MonotonicTime.Duration.milliseconds(500)
 
     private let driver: Driver
-    /// Set once the program has exited.
+    /// The state of the drain, or nil until the program has exited.
     private var drain: DrainState?
 
-    /// Whether callers have been told to go elsewhere.
+    /// Whether callers have been told to use other instances.
     private(set) var isLeaving: Bool = false
-    /// Whether all callers have confirmed that.
+    /// Whether all callers have acknowledged that this instance is leaving.
     private var isWithdrawn: Bool = false
 
     init(_ driver: Driver) { self.driver = driver }
 
     var isDraining: Bool { drain != nil }
 
-    /// Whether callers have been sent elsewhere, and their connections have ended.
+    /// Whether callers have been redirected to other instances, and their connections have closed.
     var isDrained: Bool { isWithdrawn && !driver.core.hasCallerConnection }
 
-    /// Sends new callers elsewhere. The program's own calls continue.
+    /// Redirects new callers to other instances. The program's outgoing connections are unaffected.
     func withdraw(then done: @escaping () -> Void) {
         if driver.isBeside, !isLeaving { driver.logger.info("sending new callers elsewhere") }
         isLeaving = true
@@ -72,7 +72,8 @@ final class Drainer {
         }
     }
 
-    /// Sends new callers elsewhere before a stop. With `--beside` no exit of the program follows, so open connections are awaited here.
+    /// Redirects new callers to other instances before a stop. With `--beside`, this also waits for open connections, because no
+    /// program exit follows.
     func leave() {
         if driver.isBeside {
             driver.logger.info("stopping; open connections: \(driver.router.connectionCount)")
@@ -95,26 +96,26 @@ final class Drainer {
             return driver.flushAndExit()
         }
         if driver.isBeside, case let count = driver.router.connectionCount, count > 0 {
-            // The program may still be writing, so these connections must not end as if they were complete.
+            // Reset the connections: the program may still be writing, so they must not close as if they were complete.
             driver.logger.warning("resetting the connections that are still open: \(count)")
             return driver.stopImmediately()
         }
         drain = DrainState(
             schedule: DrainSchedule(
                 launcherWaits: driver.launcher.protocolLevel >= LaunchProtocolLevel.draining, at: .current()))
-        // A program may have connected, written and exited before this process saw any of it.
+        // Process pending socket events first, because the program may have connected, written and exited before the sidecar noticed.
         driver.socketEvents.catchUp()
         driver.sessions.stopListening()
         driver.feed(.programExited)
         driver.router.failPendingDeliveries()
-        // A gateway's ports belong to its launcher, and the next gateway may be using them.
+        // Leave a gateway's ports open, because they belong to its launcher and the next gateway may be using them.
         if !driver.isGateway { driver.ports.closeAll() }
         measure()
     }
 
     private func measure() {
         guard let http = driver.http else { return measureStack(adding: DrainBacklog()) }
-        // An unresponsive process may still hold data. Its connections are counted with their flows.
+        // If the HTTP process doesn't respond, assume that it still holds data. Its connections are counted with their flows.
         http.sync(measuresBacklog: true) { [self] in
             measureStack(
                 adding: DrainBacklog(
@@ -125,7 +126,7 @@ final class Drainer {
     private func measureStack(adding httpBacklog: DrainBacklog) {
         guard let stack = driver.tap.stack else { return decide(httpBacklog) }
         stack.settle(atMost: .seconds(1)) { [self] backlog in
-            // An unresponsive stack may still hold data.
+            // If the user-space stack doesn't respond, assume that it still holds data.
             var total: DrainBacklog = backlog ?? DrainBacklog(connections: 1, bytes: 1)
             total += httpBacklog
             decide(total)
@@ -136,7 +137,7 @@ final class Drainer {
         guard driver.stage != .stopping else { return }
         let now = MonotonicTime.current()
         if drain?.leadsUntil == nil {
-            // The stack has handed over the program's last connections to the state by now.
+            // The replica can leave now, because the user-space stack has delivered the program's last connections to the state store.
             drain?.leadsUntil = now + Self.leaderTimeout
             driver.replica.leave()
         }
@@ -161,12 +162,12 @@ final class Drainer {
 
     func interrupt() { drain?.schedule.interrupt() }
 
-    // MARK: The backlog
+    // MARK: Measuring the backlog
 
     private func flowBacklog() -> DrainBacklog {
         var backlog = DrainBacklog()
         for (id, flow) in driver.router.flows {
-            // An outside client of another workload doesn't end with this program.
+            // Don't count UDP associations, or outside clients of another workload, which don't end with this program.
             guard let connection = flow as? any ConnectionFlow,
                 !driver.ports.isClient(driver.core.balancedConnection(of: id) ?? id)
             else {
@@ -185,7 +186,7 @@ final class Drainer {
         var unconfirmed: Set<LinkID> = []
         for (id, link) in driver.sessions.links {
             let (bytes, hasSignal) = link.checkReceipts()
-            // A gateway's clients keep sending, so its links would never be empty.
+            // Don't wait for a gateway's links to empty, because its clients keep sending.
             guard bytes > 0, !driver.isGateway || driver.isBeside else {
                 backlog.needsGrace = backlog.needsGrace || hasSignal || bytes > 0
                 continue
@@ -208,10 +209,9 @@ final class Drainer {
         return count
     }
 
-    // MARK: The successor
+    // MARK: Handing over to the next instance
 
-    /// Releases the state's directory and the workload's name, which the next instance may need with another
-    /// config.
+    /// Releases the state store's directory and the workload's name, which the next instance may need even if its config differs.
     private func releaseForSuccessor(at now: MonotonicTime) {
         guard let state = drain, state.handover == .notStarted,
             driver.launcher.protocolLevel >= LaunchProtocolLevel.draining,
@@ -232,7 +232,7 @@ final class Drainer {
 
     // MARK: Losses
 
-    /// Notes a connection that was reset by mesh while the program's bytes were still on their way.
+    /// Records a connection that mesh reset while the program's data was still undelivered.
     func recordLoss(_ record: FlowRecord) {
         guard driver.stage != .stopping, drain?.backlog.bytes ?? 0 > 0, record.port.protocol == .tcp,
             record.event == .close || record.event == .refused && record.direction == .outbound,
@@ -241,8 +241,8 @@ final class Drainer {
         drain?.losses.append(reason)
     }
 
-    /// Records a session that closed with unconfirmed bytes. After a clean shutdown, the peer has everything
-    /// that its program could still read.
+    /// Records a session that closed with unacknowledged data. A clean shutdown is no loss, because the peer has everything that
+    /// its program could still read.
     func recordLoss(of link: LinkID, _ reason: CloseReason) {
         guard drain?.unconfirmedLinks.remove(link) != nil, reason != .shutdown, drain?.losses.isEmpty == true
         else { return }
@@ -251,7 +251,9 @@ final class Drainer {
 
     // MARK: Shutdown
 
-    /// - Parameter resets: whether connections are left, which are reset and recorded.
+    /// Reports any lost data and stops the sidecar.
+    ///
+    /// - Parameter resets: whether connections remain, which are then reset and recorded.
     private func finish(notice: String?, resets: Bool) {
         let losses: [CloseReason] = drain?.losses ?? []
         if !losses.isEmpty {
@@ -269,14 +271,14 @@ final class Drainer {
         stack.abandon(atMost: .milliseconds(200)) { [self] in stopAfterReports() }
     }
 
-    /// The port proxy's last reports are queued on the event loop, and have to reach the records.
+    /// Stops the sidecar on the next event loop iteration, so that the port proxy's queued reports are recorded first.
     private func stopAfterReports() {
         driver.loop.assumeIsolated().execute { [self] in driver.stopImmediately() }
     }
 
     private func report(undelivered text: String) {
         driver.logger.warning("\(text)")
-        // An earlier launcher prints only refusals, and only on a terminal.
+        // Launchers of earlier releases don't know `undelivered`, so send a refusal, which they print only on a terminal.
         driver.launcher.send(
             driver.launcher.protocolLevel >= LaunchProtocolLevel.draining
                 ? .undelivered(text) : .refused(text))

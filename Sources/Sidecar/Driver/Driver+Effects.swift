@@ -1,4 +1,4 @@
-// Dispatches the core's effects to the driver's parts.
+// Dispatches the effects of the sidecar core to the driver's components.
 
 import Identity
 import Logging

@@ -1,4 +1,4 @@
-// The driver owns the sidecar's core, feeds it inputs, and performs its effects.
+// The driver owns the sidecar's core (its state machine), feeds it inputs, and performs its effects.
 //
 // Theory of operation
 //
@@ -8,14 +8,14 @@
 //      workload ──▶│                         │▶ records, addresses, log
 //         peers ──▶┘                         └▶ exit
 //
-//   All of it runs on one event loop, the process's main thread. An effect may cause an input while the
-//   effects before it are still being carried out; such inputs wait until all of them are done, so that
-//   the core sees one input at a time and effects keep their order.
+//   Everything runs on one event loop, on the main thread. An effect may produce an input while other effects are still being
+//   performed. Such inputs are queued until those effects are done, so the core sees one input at a time and effects stay in
+//   order.
 //
-//   Each part owns its state, and reaches the core and the other parts through the driver. The driver and its
-//   parts live until the process exits, so their references to each other are strong.
+//   Each component owns its state, and reaches the core and other components through the driver. They all live until the process
+//   exits, so their references to each other are strong.
 //
-//   A flow's bytes bypass the driver: FlowSocket and PeerLink pass them to each other.
+//   A flow's data bypasses the driver: `FlowSocket` and `PeerLink` exchange it directly.
 
 import Glibc
 import Identity
@@ -33,9 +33,9 @@ final class Driver {
     let launch: SidecarStart
     let paths: MeshPaths
     let workload: WorkloadName
-    /// Whether the launch has no program.
+    /// Whether this sidecar is a gateway, which has no program.
     let isGateway: Bool
-    /// Whether a program that mesh hasn't started shares this process's network.
+    /// Whether the sidecar runs with `--beside`, sharing its network namespace with a program that mesh didn't start.
     let isBeside: Bool
     let logger: Logger
     let startedAt = Now.current()
@@ -50,15 +50,15 @@ final class Driver {
     private var timer: Scheduled<Void>?
     private var timerDeadline: MonotonicTime?
 
-    // MARK: Parts
+    // MARK: Components
 
     /// Supplies sockets from the workload's namespaces. Set before `start()`.
     var sockets: NamespaceThread!
     /// Polls the workload's sockets on this event loop. Set before `start()`.
     var socketEvents: SocketEvents!
-    /// Nil without `lan: discover`.
+    /// The mDNS and SSDP relay, or nil unless `lan: discover` is configured.
     private var discovery: DiscoveryRelay?
-    /// Nil unless `serves` has an HTTP port, or the program has called one.
+    /// The HTTP proxy service, or nil unless the workload serves an HTTP port or has called one.
     private(set) var http: HTTPService?
     let launcher: LauncherLink
     let recorder: FlowRecorder
@@ -131,7 +131,7 @@ final class Driver {
 
     // MARK: Inputs and time
 
-    /// Hands one input to the core, or queues it behind the one that is being handled.
+    /// Passes an input to the core, or queues it if another input is being handled.
     func feed(_ input: SidecarCore.Input) {
         guard !isHandling else { return inputs.append(input) }
         isHandling = true
@@ -204,7 +204,7 @@ final class Driver {
         noteWork()
     }
 
-    /// A sidecar without flows returns its free memory soon after its last work.
+    /// Records activity, so that a sidecar without flows releases its free memory soon after it becomes idle.
     func noteWork() { if router.flows.isEmpty { idleMemory.worked() } }
 
     // MARK: Startup
@@ -283,7 +283,7 @@ final class Driver {
         } catch {
             return fail("cannot start the DNS server: \(error)")
         }
-        // This isn't fatal, because a running program may already have bound the address.
+        // A failure isn't fatal, because a running program may already have bound the loopback DNS address.
         do { try dns.server.openLoopback(core.configuration, sockets: sockets) } catch {
             logger.warning("\(error)")
         }
@@ -306,8 +306,8 @@ final class Driver {
         idleMemory.worked()
         tap.startStack()
         startDiscovery()
-        // `mesh forward` queries a gateway as soon as it is ready, whereas a program shouldn't wait for the
-        // admin socket.
+        // A gateway opens its admin socket before reporting ready, because `mesh forward` queries it immediately. Other sidecars
+        // open it afterwards, so that the program starts sooner.
         if isGateway { admin.open() }
         launcher.send(.ready)
         if !isGateway { admin.open() }
@@ -334,7 +334,7 @@ final class Driver {
         }
     }
 
-    /// Repopulates a recreated instance directory. Local peers find no socket there, and fall back to TCP.
+    /// Repopulates a recreated instance directory. The socket for local peers isn't recreated, so they fall back to TCP.
     private func rewriteFiles() {
         guard stage == .ready else { return }
         if !launch.logsToStandardError {
@@ -365,7 +365,7 @@ final class Driver {
 
     func markStopping() { stage = .stopping }
 
-    /// Resets the flows that are left, and closes sessions and records.
+    /// Resets the remaining flows, and closes the sessions and flow records.
     func stopImmediately() {
         stage = .stopping
         sessions.stopListening()

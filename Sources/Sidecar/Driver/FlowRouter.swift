@@ -10,13 +10,13 @@ import SystemIO
 import Transport
 import Workloads
 
-/// An inbound flow on its way to the workload.
+/// An inbound flow whose connection to the workload is still being established.
 private struct Delivery {
     var connector: WorkloadConnector
     var link: LinkID
     var stream: StreamID
     var permit: FlowPermit
-    /// The caller's sidecar lends its connection instead of forwarding the bytes.
+    /// Whether the caller's sidecar passes its socket to this one (lends it) instead of forwarding the bytes.
     var lendsSocket: Bool
 }
 
@@ -30,19 +30,19 @@ private struct Offer {
 /// Owns the workload's open flows in both directions, and attaches them to the sessions' streams.
 final class FlowRouter: FlowOwner {
     private let driver: Driver
-    /// The flows whose sockets lead to the stack.
+    /// The flows that are connected to the user-space network stack.
     private var stackFlows: [StackQuestionID: FlowSocket] = [:]
     private(set) var flows: [FlowHandle: any WorkloadFlow] = [:]
-    /// The number of flows that have borrowed the caller's connection.
+    /// The number of inbound flows that use a socket passed by the caller's sidecar.
     private var borrowedCount = 0
-    /// The upstreams of balanced connections, which need no descriptor.
+    /// The upstream flows of load-balanced HTTP connections, which use no descriptor.
     private var upstreams: Set<FlowHandle> = []
-    /// The number of sockets that still deliver the bytes of an ended flow.
+    /// The number of sockets that are still delivering the remaining data of a closed flow.
     private(set) var closingCount = 0
-    /// Whether peers were told that this sidecar borrows connections.
+    /// Whether this sidecar has told peers that it accepts their connections' sockets.
     private(set) var isBorrowing = true
     private var deliveries: [FlowHandle: Delivery] = [:]
-    /// Flows that were offered to an instance of their callee, and aren't accepted yet.
+    /// The flows that were offered to an instance of their callee and haven't been accepted yet.
     private var offers: [FlowHandle: Offer] = [:]
     private var lastFlow: UInt64 = 0
     private var portsSeenUp: Set<ServicePort> = []
@@ -59,7 +59,8 @@ final class FlowRouter: FlowOwner {
     /// The number of flows that count towards `flowsMaximum`.
     var socketCount: Int { flows.count - upstreams.count }
 
-    /// A borrowed flow needs two descriptors here, and running out of them would end its whole session.
+    /// Whether another socket can be accepted from a caller's sidecar. Such a flow needs two descriptors, and running out would
+    /// close the whole session.
     private var hasRoomToBorrow: Bool {
         socketCount + borrowedCount < driver.counters.descriptorsMaximum - 256
     }
@@ -93,7 +94,7 @@ final class FlowRouter: FlowOwner {
 
     // MARK: Outbound
 
-    /// Takes ownership of a connection from the workload to a peer's VIP.
+    /// Takes ownership of a connection from the workload to a peer's virtual IP.
     func acceptOutbound(_ socket: Int32, local: Endpoint, remote: Endpoint, stack: StackConnection? = nil) {
         if stack == nil { Socket.resetOnClose(socket) }
         guard driver.stage != .stopping, socketCount + closingCount < flowsMaximum else {
@@ -126,8 +127,7 @@ final class FlowRouter: FlowOwner {
         join(flow, link, stream, permit, lendsSocket: open.lendsSocket)
     }
 
-    /// Whether the flow's socket can be passed to the callee's sidecar, which must have the same host and
-    /// user.
+    /// Returns whether the flow's socket can be passed to the callee's sidecar, which must run on the same host as the same user.
     private func mayLend(_ flow: any WorkloadFlow, over link: PeerLink?) -> Bool {
         link?.lendsSockets == true && (flow as? FlowSocket)?.isUntouched == true
     }
@@ -178,8 +178,8 @@ final class FlowRouter: FlowOwner {
         connector.start()
     }
 
-    /// Notifies peers when borrowing stops or resumes. The last quarter of the descriptors is reserved for
-    /// flows that need only one.
+    /// Notifies peers when this sidecar stops or resumes accepting their sockets. The last quarter of the descriptors is reserved
+    /// for flows that need only one.
     private func updateBorrowing() {
         let share = (socketCount + borrowedCount) * 4 / max(1, driver.counters.descriptorsMaximum - 256)
         guard isBorrowing ? share >= 3 : share < 2 else { return }
@@ -198,8 +198,7 @@ final class FlowRouter: FlowOwner {
         ) { [unowned self] in driver.core.ipv6Twin(of: $0) }
     }
 
-    /// Returns the routes for a gateway's client, which the program sees like a client of its own published
-    /// ports.
+    /// Returns the routes for delivering a gateway's client, so that the program sees it like a client of its own published ports.
     func routes(to port: ServicePort, of client: Endpoint) -> WorkloadRoutes {
         let place = driver.core.place(of: port)
         if driver.isBeside {
@@ -235,7 +234,7 @@ final class FlowRouter: FlowOwner {
         link.attach(delivery.stream, permit: delivery.permit, end: flow)
     }
 
-    /// Like `adopt`, for a flow to an HTTP port.
+    /// Attaches an accepted connection to its stream through the HTTP process, for a flow to an HTTP port.
     private func inspect(
         _ socket: Int32, _ id: FlowHandle, _ delivery: Delivery, _ link: PeerLink, by ports: InspectedPorts
     ) {
@@ -249,7 +248,7 @@ final class FlowRouter: FlowOwner {
         driver.feed(.deliveryFailed(id, .limit))
     }
 
-    /// Like `adopt`, for a flow whose caller's connection has been lent, or is on its way.
+    /// Attaches an accepted connection to its stream, for a flow whose socket the caller's sidecar has passed or is about to pass.
     private func splice(_ socket: Int32, _ id: FlowHandle, _ delivery: Delivery, _ link: PeerLink) {
         let flow = SplicedFlow(
             socket, handle: id, permit: delivery.permit, owner: self, events: driver.socketEvents)
@@ -286,7 +285,7 @@ final class FlowRouter: FlowOwner {
     }
 
     func finish(_ socket: ClosingSocket, of flow: FlowHandle) {
-        // A balanced connection has no permit. Its bytes have passed those of its upstreams.
+        // A load-balanced connection has no permit to check, because its data has already passed the permits of its upstream flows.
         if driver.http?.balanced.contains(flow) == true { return socket.start() }
         guard let subject = driver.core.subject(of: flow) else { return socket.abort() }
         closingCount += 1
@@ -322,9 +321,9 @@ final class FlowRouter: FlowOwner {
         }
     }
 
-    // MARK: Offers to one of several instances
+    // MARK: Offering a flow to one of several instances
 
-    /// Opens a stream that carries nothing yet. The flow's bytes stay in its socket.
+    /// Opens a stream to offer a flow to a callee instance. The flow's data stays in its socket until the offer is accepted.
     func offerStream(_ id: FlowHandle, _ linkID: LinkID, _ open: FlowOpen, _ permit: FlowPermit) {
         guard let flow = flows[id] else { return }
         var open = open

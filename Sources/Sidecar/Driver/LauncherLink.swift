@@ -12,8 +12,8 @@ final class LauncherLink {
 
     init(logger: Logger) { self.logger = logger }
 
-    /// The pid that created the launcher's socket, or 0 if unknown. Unlike the parent pid, it doesn't change
-    /// when the launcher exits.
+    /// The PID of the process that created the launcher's socket, or 0 if unknown. Unlike the parent PID, it doesn't change when
+    /// the launcher exits.
     static var processID: Int32 {
         Socket.peer(of: Sidecar.launcherSocket)?.process ?? 0
     }

@@ -18,9 +18,9 @@ private struct NodeRetry {
 final class NodeLink {
     private let driver: Driver
     private(set) var isConnected = false
-    /// On a guest, the host that accepted it last.
+    /// If this is a guest (a container that joined the domain), the host that most recently accepted it.
     private var guestHost: String?
-    /// Since when no host has accepted this guest.
+    /// When this guest lost its connection to a host, or nil while it is connected.
     private var hostLostAt: MonotonicTime?
     private var retry = NodeRetry()
     private(set) lazy var client = NodeClient(
@@ -30,7 +30,8 @@ final class NodeLink {
 
     init(_ driver: Driver) { self.driver = driver }
 
-    /// Whether a host accepts this guest. A move to another host takes a moment, during which calls still work.
+    /// Whether this guest is connected to a host. A loss is tolerated for five seconds, because calls still work while it
+    /// switches hosts.
     var hasGuestHost: Bool {
         guestHost != nil && hostLostAt.map { MonotonicTime.current() - $0 < .seconds(5) } != false
     }
@@ -74,7 +75,7 @@ final class NodeLink {
         retry = NodeRetry()
     }
 
-    /// Called when the connection is lost or can't be made, and repeatedly until there is a node.
+    /// Schedules a request for the launcher to start a node. Called when the connection fails, and repeatedly until it succeeds.
     private func handleDisconnect() {
         isConnected = false
         guard retry.request == nil, driver.stage != .stopping else { return }

@@ -1,4 +1,4 @@
-// The sidecar's own listening sockets, in the host's network: where peers' sidecars dial it.
+// The sidecar's listening sockets in the host's network, to which other sidecars connect.
 
 import Glibc
 import Identity
@@ -10,39 +10,38 @@ import Transport
 import Workloads
 
 final class PeerListener {
-    /// The endpoints that announcements carry, the best first.
+    /// The endpoints to announce to peers, in order of preference.
     var endpoints: [Endpoint] {
         guard !isChosen else { return Array(own.prefix(PeerListener.endpointsMaximum)) }
-        // Callers on this host come directly; others by the node's port, or by this one's where they may.
+        // Callers on this host connect directly. Others use the node's port, or this sidecar's own port if they can reach it.
         let near = own.filter { $0.address.isLoopback }
         let far = own.filter { !$0.address.isLoopback }
         return Array((near + node + relays + far).prefix(PeerListener.endpointsMaximum))
     }
-    /// The endpoints at which a peer may connect back on request.
+    /// The endpoints to which a peer can open a reverse connection when this sidecar requests one.
     var callable: [Endpoint] { isChosen ? own.filter { !$0.address.isLoopback } : node }
     private let own: [Endpoint]
-    /// Where others reach this sidecar through its host's node.
+    /// The endpoints of the host's node, through which peers can reach this sidecar.
     private var node: [Endpoint] = []
-    /// Relays through which this sidecar is reached if nobody can connect to its host.
+    /// The relays through which peers reach this sidecar if its host accepts no incoming connections.
     private(set) var relays: [Endpoint] = []
-    /// Whether the config alone decides where peers connect.
+    /// Whether the config sets the endpoints explicitly, with `listen` or `advertise`.
     private let isChosen: Bool
     private var isGiven = false
     private let acceptor: PeerAcceptor
     private let called: (Int32, CallNumber) -> Void
     private let accept: (Int32) -> Void
     private let loop: any EventLoop
-    /// This listener, until it is closed: the acceptor's thread hands connections to it.
+    /// A reference to this listener through which the acceptor thread delivers connections. Cleared on close.
     private let owner: NIOLoopBoundBox<PeerListener?>
 
-    /// Opens the sockets that the configuration names, or one on all addresses and a free port. Connections
-    /// wait until `use` is called.
+    /// Opens the configured listening sockets, or one on all addresses with a free port. Connections wait until `use` is called.
     ///
     /// - Parameters:
-    ///   - local: a path where sidecars of the same user on this host connect, unless the configuration says where peers
-    ///     come in.
-    ///   - called: called on the loop with a connection that a peer was asked for, and that request's number.
-    ///   - accept: called on the loop with each other one whose first flight is right. Both take the socket over.
+    ///   - local: the Unix socket path for the same user's sidecars on this host. Unused if the config sets the endpoints.
+    ///   - called: called on the loop with each reverse connection that this sidecar requested, and the request's number.
+    ///   - accept: called on the loop with every other connection whose first handshake message is valid. Both callbacks take
+    ///     ownership of the socket.
     init(
         _ configuration: WorkloadConfiguration, on loop: any EventLoop, local: String? = nil,
         called: @escaping (Int32, CallNumber) -> Void = { socket, _ in Socket.abort(socket) },
@@ -69,7 +68,7 @@ final class PeerListener {
         let owner = NIOLoopBoundBox<PeerListener?>.makeEmptyBox(eventLoop: loop)
         self.owner = owner
         var listeners = sockets.map(\.socket)
-        // Without this socket local peers connect by TCP.
+        // Errors are ignored, because local peers fall back to TCP without the Unix socket.
         if !isChosen, let local, let near = try? Socket.listenUnix(at: local, backlog: 4096) {
             listeners.append(near)
         }
@@ -82,12 +81,13 @@ final class PeerListener {
         owner.value = self
     }
 
-    /// Accepts connections of peers that know one of these keys.
+    /// Starts accepting connections from peers that know one of `keys`.
     func use(_ keys: FirstFlightKeys) throws(SystemError) { try acceptor.use(keys) }
 
-    /// Peers may connect to these endpoints of the node, which hands the connections over by a unix socket.
+    /// Sets the node's endpoints and relays at which peers can reach this sidecar. The node passes their connections over the
+    /// Unix socket at `path`.
     ///
-    /// - Returns: whether `endpoints` have changed.
+    /// - Returns: whether the endpoints or relays have changed.
     func isReached(at endpoints: [Endpoint], _ relays: [Endpoint], through path: String) -> Bool {
         guard !isChosen else { return false }
         if !isGiven, !endpoints.isEmpty {
@@ -102,7 +102,7 @@ final class PeerListener {
         return (node, self.relays) != (endpoints, relays)
     }
 
-    /// The node has gone; the next one says where it is.
+    /// Records that the node has disconnected, so that this listener reconnects when the next node reports its endpoints.
     func nodeLeft() { isGiven = false }
 
     private func take(_ socket: Int32) {
@@ -124,14 +124,14 @@ final class PeerListener {
 
     // MARK: Sockets
 
-    /// Both families by one socket, or IPv4 alone where the kernel has no IPv6.
+    /// Listens on all addresses with a dual-stack socket, or on IPv4 only if the kernel has no IPv6.
     private static func bindToAll() throws(SystemError) -> (Int32, Endpoint) {
         let any6 = IPAddress([UInt8](repeating: 0, count: 16))!
         if let both = try? Socket.listenTCP(at: Endpoint(any6, 0)) { return both }
         return try Socket.listenTCP(at: Endpoint(IPAddress(v4: 0), 0))
     }
 
-    /// `127.0.0.1:7000` or `[::1]:7000`.
+    /// Parses an endpoint such as `127.0.0.1:7000` or `[::1]:7000`. `key` is the config key to name in errors.
     static func parse(_ text: String, of key: String) throws(SystemError) -> Endpoint {
         guard let colon = text.lastIndex(of: ":"), let port = UInt16(text[text.index(after: colon)...]),
             let address = try? SocketAddress(
@@ -141,10 +141,10 @@ final class PeerListener {
         return endpoint
     }
 
-    // MARK: What to announce
+    // MARK: Announced endpoints
 
-    /// A socket on all addresses is announced at loopback first, since most peers are on this host, and
-    /// at the addresses of the host's interfaces.
+    /// Expands each wildcard endpoint into loopback, which comes first because most peers are local, and the host's interface
+    /// addresses.
     private static func advertised(_ endpoints: [Endpoint]) -> [Endpoint] {
         endpoints.flatMap { endpoint -> [Endpoint] in
             guard endpoint.address.bytes.allSatisfy({ $0 == 0 }) else { return [endpoint] }

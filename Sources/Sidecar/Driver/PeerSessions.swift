@@ -17,10 +17,10 @@ final class PeerSessions: PeerLinkDelegate {
     private var zone: Zone?
     private(set) var links: [LinkID: PeerLink] = [:]
     private var acceptedLinkCount: UInt64 = 0
-    /// Links that wait for a callee to connect back.
+    /// The links that are waiting for a callee to open a reverse connection.
     private var pendingCallbacks: [CallNumber: (link: LinkID, target: DialTarget)] = [:]
     private var handshakes = HandshakeSlots<LinkID>()
-    /// Before this time, a failed handshake is counted and not logged.
+    /// The earliest time at which another failed handshake is logged. Until then, failures are only counted.
     private var nextHandshakeWarning = MonotonicTime(nanoseconds: 0)
     private var isCipherPrepared = false
 
@@ -77,7 +77,7 @@ final class PeerSessions: PeerLinkDelegate {
         Socket.connected(to: driver.paths.peersSocket(of: instance), isBlocking: false)
     }
 
-    /// Accepts a direct connection whose first flight is valid.
+    /// Accepts a direct connection whose first handshake message is valid.
     private func accept(_ socket: Int32) { accept(socket, .direct) }
 
     private func accept(_ socket: Int32, _ path: LinkPath) {
@@ -132,8 +132,8 @@ final class PeerSessions: PeerLinkDelegate {
         driver.drainer.recordLoss(of: link.id, reason)
     }
 
-    /// Counts a caller that knew the key but disconnected, or sent an invalid version, payload or
-    /// certificate. Logs at most once a second, because unauthenticated peers may have recorded a key.
+    /// Counts a failed handshake from a caller that knew this sidecar's key but disconnected, or sent an invalid version, payload
+    /// or certificate. Logs at most once a second, because an unauthenticated peer may have recorded the key.
     private func handshakeFailed(_ link: PeerLink, _ reason: CloseReason, _ detail: String) {
         driver.counters.failedHandshakes += 1
         let now = MonotonicTime.current()
@@ -150,7 +150,7 @@ final class PeerSessions: PeerLinkDelegate {
                 zone: zone))
     }
 
-    // MARK: As caller
+    // MARK: Reverse connections, as the caller
 
     func requestCallback(_ id: LinkID, _ target: DialTarget) {
         var generator = SystemRandomNumberGenerator()
@@ -173,9 +173,9 @@ final class PeerSessions: PeerLinkDelegate {
             delegate: self)
     }
 
-    // MARK: As callee
+    // MARK: Reverse connections, as the callee
 
-    /// Connects to a caller, directly or at its relay. The caller then starts the handshake.
+    /// Opens a reverse connection to a caller, directly or through its relay. The caller then starts the handshake.
     func connect(to endpoints: [Endpoint], _ number: CallNumber, _ path: LinkPath) {
         guard let endpoint = endpoints.first, driver.stage == .ready || driver.stage == .starting,
             let credential = driver.identity.credentials?.current
@@ -195,13 +195,13 @@ final class PeerSessions: PeerLinkDelegate {
         }
     }
 
-    // MARK: Leaving
+    // MARK: Notifying callers before a stop
 
-    /// Notifies callers before the program gets its stop signal or a new sidecar.
+    /// Notifies callers that this instance is leaving, before the program is stopped or the sidecar is replaced.
     ///
-    /// A PING follows the VERDICTS on each session, and every OPEN in flight arrives before its PONG. A
-    /// peer's session may respond before its core has read the VERDICTS of the same packet, so a second PING
-    /// follows the first. The launcher waits for `left` no longer than `Limits.leavingDuration`.
+    /// Each session gets a VERDICTS frame and then a PING, so every OPEN in flight arrives before the PONG. A peer may send the
+    /// PONG before its core has processed the VERDICTS in the same packet, so a second PING follows. The launcher waits at most
+    /// `Limits.leavingDuration` for the `left` message.
     func leave(then done: @escaping () -> Void) {
         driver.feed(.leaving)
         let deadline = MonotonicTime.current() + Limits.leavingDuration
@@ -210,7 +210,7 @@ final class PeerSessions: PeerLinkDelegate {
         }
     }
 
-    /// Calls `done` once each session has answered or ended.
+    /// Pings each link, and calls `done` once all have responded or closed.
     private func ping(_ ids: [LinkID], _ done: @escaping () -> Void) {
         let asked = ids.compactMap { links[$0] }
         var awaited = asked.count
@@ -219,7 +219,7 @@ final class PeerSessions: PeerLinkDelegate {
         for link in asked {
             link.ping { [loop = driver.loop] _ in
                 awaited -= 1
-                // Runs after the frames that came with the answer.
+                // Defer `done`, so that it runs after the frames that arrived with the PONG have been handled.
                 if awaited == 0 { loop.execute { bound.value() } }
             }
         }

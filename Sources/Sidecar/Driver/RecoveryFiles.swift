@@ -25,9 +25,8 @@ final class RecoveryFiles {
         driver.feed(.policy(bytes))
     }
 
-    /// Saves the policy after the current loop turn, so that the disk can't delay a cut. A replacement
-    /// sidecar that finds no file asks the node, and lets nothing pass until it has the policy that its
-    /// certificate names.
+    /// Saves the policy after the current event loop iteration, so that disk I/O can't delay closing revoked flows. A replacement
+    /// sidecar that finds no file asks the node, and blocks all traffic until it has the policy that its certificate names.
     func save(policy bytes: [UInt8]) {
         guard bytes == driver.core.signedPolicy?.encoded else { return }
         let bound = NIOLoopBound(self, eventLoop: driver.loop)
@@ -68,7 +67,7 @@ final class RecoveryFiles {
             try FileBytes.replace(
                 driver.instanceDirectory + "/" + MeshPaths.addressesName, with: addresses, isDurable: false)
         } catch {
-            // A replacement of this sidecar couldn't know the addresses that its workload holds.
+            // Without this file, a replacement sidecar won't know which virtual IPs the workload is using.
             driver.logger.error(
                 "cannot save virtual IPs, so a replacement sidecar will assign new ones: \(error)")
         }

@@ -6,8 +6,8 @@ import SystemIO
 import Transport
 import Workloads
 
-/// The host sockets that the launcher opens on request. A missing socket is requested until it opens, because
-/// another program may release the port, or the address may be assigned later.
+/// The host sockets that the launcher opens at this sidecar's request. A socket that fails to open is requested repeatedly,
+/// because another program may release the port, or the address may be assigned later.
 final class GatewaySockets {
     private let driver: Driver
     private var open: [(line: Publication, descriptor: Int32)] = []
@@ -19,7 +19,7 @@ final class GatewaySockets {
 
     init(_ driver: Driver) { self.driver = driver }
 
-    /// Returns the line's socket, or -1 if it isn't open.
+    /// Returns the socket for a `publish` entry, or -1 if it isn't open.
     func socket(of line: Publication) -> Int32 {
         open.first { $0.line.hasSocket(of: line) }?.descriptor ?? -1
     }
@@ -30,12 +30,12 @@ final class GatewaySockets {
         lines = []
     }
 
-    /// The errno of the last attempt, or nil if the socket is open or hasn't been tried.
+    /// Returns the errno of the last attempt to open the entry's socket, or nil if it is open or hasn't been tried.
     func failure(of line: Publication) -> Int32? { failed.first { $0.line.hasSocket(of: line) }?.code }
 
-    /// Asks for the sockets that are missing.
+    /// Requests the missing sockets for the `publish` entries in `lines`.
     ///
-    /// - Returns: the sockets that no line needs any more, for the caller to close.
+    /// - Returns: the sockets that are no longer needed, which the caller must close.
     func reconcile(with lines: [Publication]) -> [Int32] {
         guard lines != self.lines else { return [] }
         func isUnused(_ line: Publication) -> Bool { !lines.contains(where: line.hasSocket) }
@@ -62,7 +62,7 @@ final class GatewaySockets {
         retry = driver.loop.scheduleTask(in: pause) { bound.value.requestMissing() }
     }
 
-    /// - Returns: whether the line has gained a socket.
+    /// Stores the launcher's response for a `publish` entry, and returns whether the entry now has a new socket.
     func store(_ socket: Int32?, for line: Publication, failure: Int32) -> Bool {
         guard lines.contains(where: line.hasSocket), self.socket(of: line) < 0 else {
             if let socket { Glibc.close(socket) }

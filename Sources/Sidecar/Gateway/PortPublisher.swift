@@ -13,15 +13,14 @@ import Workloads
 /// The state of an outside client's flow, apart from its socket.
 private struct OutsideClient {
     let line: Publication
-    /// Called once, when the flow is over.
+    /// Called once, when the client's flow closes.
     let release: () -> Void
 }
 
-/// Serves the published ports, on sockets opened by the launcher or, for ports added by a reload, by this
-/// sidecar.
+/// Serves the published ports, on sockets opened by the launcher or, for ports added by a reload, by this sidecar.
 ///
-/// An outside client of a port that leads to a callee becomes an ordinary outbound flow: its socket is lent
-/// to a callee on this host, and its bytes travel over the session to other hosts.
+/// If a port forwards to another workload, each outside client becomes an ordinary outbound flow. Its socket is passed to a
+/// callee on this host, or its data is sent over the session to another host.
 final class PortPublisher {
     private let driver: Driver
     private(set) var portProxy: PortProxy?
@@ -30,16 +29,16 @@ final class PortPublisher {
     /// connections to rules.
     private var closedPorts: [(line: Publication, socket: Int32)] = []
     let substitutes = SharedSubstituteAddresses()
-    /// The UDP sockets of lines that lead to callees.
+    /// The UDP sockets of the `publish` entries that forward to other workloads.
     private var publishedDatagrams: [Int32: PublishedDatagrams] = [:]
-    /// The flows of clients from outside to callees.
+    /// The flows of outside clients that are forwarded to other workloads.
     private var clients: [FlowHandle: OutsideClient] = [:]
     private lazy var gatewaySockets = GatewaySockets(driver)
 
     init(_ driver: Driver) { self.driver = driver }
 
-    /// Whether the launcher opens and closes host ports on request, so that privileged ports need no restart.
-    /// A 0.2.0 launcher passes the sites' ports at startup instead.
+    /// Whether the launcher opens and closes host ports on request, so that privileged ports need no restart. A 0.2.0 launcher
+    /// passes the HTTPS site server's ports at startup instead.
     private var requestsPorts: Bool {
         driver.isGateway || driver.workload == .sites && publishedSockets.isEmpty
     }
@@ -59,7 +58,7 @@ final class PortPublisher {
         // After the program's exit the rules still apply to open connections, but no port is opened.
         let isClosed: Bool = driver.drainer.isDraining && !driver.isGateway
         let unused = requestsPorts && !isClosed ? gatewaySockets.reconcile(with: lines) : []
-        // Without a certificate the rules refuse every client, so clients wait in the kernel's queue.
+        // Don't accept clients before there is a certificate, because the rules would refuse them all. They wait in the listen backlog.
         guard driver.identity.credentials != nil else { return }
         do {
             let portProxy = try self.portProxy ?? makePortProxy(isVeth: driver.network?.datapath == .veth)
@@ -76,7 +75,7 @@ final class PortPublisher {
         }
     }
 
-    /// Frees the host's ports for the program's successor.
+    /// Closes the published ports, so that the next instance can bind them.
     func closeAll() {
         guard let portProxy else { return }
         gatewaySockets.cancelRequests()
@@ -124,7 +123,7 @@ final class PortPublisher {
         return portProxy
     }
 
-    /// Opens the ports of a new configuration, and returns the reason if it can't be applied.
+    /// Opens the ports of a new configuration. Returns an error message if it can't be applied, or nil on success.
     func reloadError(_ configuration: WorkloadConfiguration) -> String? {
         if driver.isGateway, !configuration.isGateway {
             return
@@ -140,7 +139,7 @@ final class PortPublisher {
         return nil
     }
 
-    /// Returns -1, and logs why, if the host refuses the socket.
+    /// Returns the socket for a `publish` entry, binding it if necessary. Logs the error and returns -1 if that fails.
     private func publishedSocket(for publication: Publication) -> Int32 {
         if let known = publishedSockets.first(where: { publication.isServed(by: $0) }) { return known }
         let address = publication.address?.bytes ?? []
@@ -201,7 +200,7 @@ final class PortPublisher {
 
     func isClient(_ id: FlowHandle) -> Bool { clients[id] != nil }
 
-    /// - Parameter release: called once, when the client's flow ends.
+    /// Registers an outside client's flow. `release` is called once, when the flow closes.
     func addClient(_ id: FlowHandle, of line: Publication, release: @escaping () -> Void) {
         clients[id] = OutsideClient(line: line, release: release)
     }
@@ -238,10 +237,10 @@ final class PortPublisher {
         }
     }
 
-    /// Moves the UDP sockets that lead to callees onto the event loop.
+    /// Moves the UDP sockets of entries that forward to other workloads onto the event loop.
     ///
-    /// - Parameter sockets: one for each line; -1 if it isn't open.
-    /// - Returns: the same with -1 for those that were taken.
+    /// - Parameter sockets: one for each `publish` entry, or -1 if it isn't open.
+    /// - Returns: `sockets`, with -1 in place of those that were moved.
     private func adoptDatagramSockets(_ lines: [Publication], _ sockets: [Int32]) -> [Int32] {
         var former = publishedDatagrams
         publishedDatagrams = [:]
