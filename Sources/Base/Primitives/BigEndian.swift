@@ -1,7 +1,7 @@
 // Big-endian numbers, as used on the wire and in files.
 
 extension UnsafeRawBufferPointer {
-    /// The number at `offset`, which the caller has made sure is there.
+    /// Reads the big-endian integer at `offset`. The caller must ensure that it lies within the buffer.
     @inlinable
     package func bigEndian<T: FixedWidthInteger>(at offset: Int, as type: T.Type) -> T {
         precondition(offset >= 0 && offset <= count - MemoryLayout<T>.size)
@@ -15,7 +15,7 @@ extension UnsafeRawBufferPointer {
 }
 
 extension [UInt8] {
-    /// `withUnsafeBytes`, with typed errors.
+    /// A variant of `withUnsafeBytes` that supports typed throws.
     @inlinable
     package func withBytes<Result, Failure: Error>(
         _ body: (UnsafeRawBufferPointer) throws(Failure) -> Result

@@ -1,7 +1,7 @@
-/// Keeps a large value on the heap, shared by its copies until one of them is changed.
+/// Stores a large value on the heap, with copy-on-write semantics.
 ///
-/// A copy of a struct retains each of its strings and arrays, and the compiler writes that code out for every type that contains
-/// the struct. Public for the same reason as `TimerQueue`.
+/// Copying a struct retains each of its strings and arrays, and the compiler emits that code for every type that contains the
+/// struct. This type is public so that other modules can specialize it, like `TimerQueue`.
 @propertyWrapper
 public struct Boxed<Value> {
     @usableFromInline final class Storage {
@@ -22,7 +22,7 @@ public struct Boxed<Value> {
     }
 }
 
-/// Storage that is shared is never changed.
+/// The conformance is safe because shared storage is never mutated.
 extension Boxed: @unchecked Sendable where Value: Sendable {}
 
 extension Boxed: Equatable where Value: Equatable {

@@ -1,6 +1,6 @@
-// Single CBOR items as Swift values, and the reverse. `CBORFields` reads whole structures by these.
+// Conversions between single CBOR items and Swift values. `CBORFields` uses them to read whole structures.
 
-// MARK: - Reading: nil for an item of another type
+// MARK: - Reading (nil if the item has another type)
 
 extension CBOR {
     package var asUnsigned: UInt64? { if case .unsigned(let number) = self { number } else { nil } }
@@ -9,16 +9,16 @@ extension CBOR {
     package var asBytes: [UInt8]? { if case .bytes(let bytes) = self { bytes } else { nil } }
     package var asArray: [CBOR]? { if case .array(let items) = self { items } else { nil } }
 
-    /// The members of a map, without those whose keys aren't texts.
+    /// The entries of a map that have text keys; nil if this item isn't a map.
     package var asMembers: [String: CBOR]? {
         guard case .map(let pairs) = self else { return nil }
         return Dictionary(pairs.compactMap { pair in pair.key.asText.map { ($0, pair.value) } }) { $1 }
     }
 
-    /// A number below 2^62, which can be counted up without overflow.
+    /// The value as an unsigned integer below 2^62, which can be incremented without overflow; otherwise nil.
     package var asCounter: UInt64? { asUnsigned.flatMap { $0 < 1 << 62 ? $0 : nil } }
 
-    /// A port number, 1 to 65,535.
+    /// The value as a port number from 1 to 65,535; otherwise nil.
     package var asPort: UInt16? { asUnsigned.flatMap { $0 > 0 ? UInt16(exactly: $0) : nil } }
 
     package var asWallTime: WallTime? {
@@ -27,12 +27,13 @@ extension CBOR {
 }
 
 extension CBORFields {
-    /// The elements of an array that `parse` understands. Empty where the field is missing or of another type.
+    /// Returns the elements of an array field that `parse` accepts, skipping the rest. Empty if the field is missing or has
+    /// another type.
     package func understood<T>(_ key: UInt64, as parse: (CBOR) -> T?) -> [T] {
         self[key]?.asArray?.compactMap(parse) ?? []
     }
 
-    /// The members of a map that `parse` understands. Empty where the field is missing or of another type.
+    /// Returns the entries of a map field that `parse` accepts, skipping the rest. Empty if the field is missing or has another type.
     package func understoodMembers<T>(_ key: UInt64, as parse: (CBOR) -> T?) -> [String: T] {
         self[key]?.asMembers?.compactMapValues(parse) ?? [:]
     }
@@ -41,13 +42,13 @@ extension CBORFields {
 // MARK: - Writing
 
 extension CBOR {
-    /// A signed number by its 32 bits.
+    /// Encodes a signed 32-bit integer as the unsigned integer with the same bit pattern.
     package static func bitPattern(_ value: Int32) -> CBOR { .unsigned(UInt64(UInt32(bitPattern: value))) }
 
     package static func texts(_ texts: [String]) -> CBOR { .array(texts.map { .text($0) }) }
     package static func byteStrings(_ strings: [[UInt8]]) -> CBOR { .array(strings.map { .bytes($0) }) }
 
-    /// A map whose keys are texts.
+    /// Encodes a dictionary as a map with text keys.
     @specialized(where T == String)
     package static func members<T>(_ members: [String: T], as item: (T) -> CBOR) -> CBOR {
         .map(members.map { Pair(.text($0), item($1)) })

@@ -1,20 +1,19 @@
-// Canonical CBOR: the one encoding of every structure that mesh signs, hashes or sends.
+// Canonical CBOR: the single encoding of every structure that mesh signs, hashes or sends.
 //
 // Theory of operation
 //
-//   RFC 8949 gives a value several encodings; section 4.2.1 ("core deterministic encoding") picks one.
-//   We write only that one and refuse every other on reading, so that bytes and value determine each
-//   other: a hash of the bytes is a hash of the value, and a signature can't be moved between two
-//   spellings of one certificate.
+//   RFC 8949 allows several encodings of a value; section 4.2.1 ("core deterministic encoding") picks one. The encoder writes
+//   only that one and the decoder rejects all others, so that bytes and values correspond one to one: a hash of the bytes is a
+//   hash of the value, and a signature can't be moved between two encodings of one certificate.
 //
-//   Refused on reading: lengths that are not the shortest, indefinite lengths, map keys that are
-//   unsorted or repeated, text that is not UTF-8, tags, floats, simple values other than false, true
-//   and null, bytes after the value, and nesting deeper than `Limits.cborDepthMaximum`.
+//   The decoder rejects: lengths that aren't in their shortest form, indefinite lengths, map keys that are unsorted or repeated,
+//   text that isn't UTF-8, tags, floats, simple values other than false, true and null, bytes after the value, and nesting deeper
+//   than `Limits.cborDepthMaximum`.
 
 /// A CBOR data item (RFC 8949 §3), without floats and tags, which mesh doesn't use.
 package indirect enum CBOR: Hashable, Sendable {
     case unsigned(UInt64)
-    /// The value −1 − n.
+    /// A negative integer. The associated value n represents −1 − n.
     case negative(UInt64)
     case bytes([UInt8])
     case text(String)
@@ -40,7 +39,7 @@ package enum CBORError: Error, Equatable, Sendable {
     case unsupported(at: Int)
     case tooDeep(at: Int)
     case trailingBytes(at: Int)
-    /// The item is well formed, but isn't what the structure wants here.
+    /// The item is well-formed CBOR, but isn't valid for this field of the structure.
     case unexpected(field: String)
 }
 
@@ -70,7 +69,7 @@ extension CBOR {
             for item in items { item.encode(into: &out) }
         case .map(let pairs):
             CBOR.head(5, UInt64(pairs.count), &out)
-            // Unsigned keys sort as their encodings do, which saves a structure one allocation for each field.
+            // Sort unsigned keys numerically. That gives the same order as sorting their encodings, and saves one allocation per field.
             let numbers: [UInt64] = pairs.compactMap { $0.key.asUnsigned }
             if numbers.count == pairs.count {
                 for index in numbers.indices.sorted(by: { numbers[$0] < numbers[$1] }) {
@@ -161,7 +160,7 @@ private struct CBORReader {
     }
 
     private mutating func array(count: UInt64, depth: Int) throws(CBORError) -> [CBOR] {
-        // An item takes a byte at least, so a larger count can't be honest.
+        // Each item needs at least one byte, so a count above the number of remaining bytes is invalid.
         guard count <= UInt64(bytes.count - offset) else { throw .truncated(at: offset) }
         var items: [CBOR] = []
         items.reserveCapacity(Int(count))
@@ -199,7 +198,7 @@ private struct CBORReader {
         return bytes[offset..<offset + Int(count)]
     }
 
-    /// The argument of a head, refused when a shorter form would have held it.
+    /// Reads the integer argument of an item's head. Throws if it isn't in its shortest encoding.
     private mutating func argument(_ info: UInt8, at start: Int) throws(CBORError) -> UInt64 {
         let byteCount: Int
         let least: UInt64

@@ -1,21 +1,21 @@
-// Structures in CBOR, field by field: the one reader of maps and arrays, and the writer of maps.
+// Field-by-field access to CBOR structures: the common reader of maps and arrays, and the writer of maps.
 //
-// A field's key is a small number in a map, and its position in an array. A reader throws `CBORError.unexpected` where the
-// field is missing, of another type, or past its limit. The error carries the given name, or else the structure's.
+// A field's key is a small number in a map, and its position in an array. An accessor throws `CBORError.unexpected` if the field
+// is missing, has another type, or exceeds its limit. The error carries the given field name, or else the structure's.
 //
 //   required                      `try fields.text(2)`
-//   optional, but never wrong     `if fields.has(2) { … try fields.text(2) }`
-//   ignored unless understood     `fields[2]?.asText`, or `try? fields.port(2)`
+//   optional, but must be valid   `if fields.has(2) { … try fields.text(2) }`
+//   ignored if invalid            `fields[2]?.asText`, or `try? fields.port(2)`
 
-/// Fields that the reader doesn't know are ignored. A map keeps them, so they survive being written again.
+/// The fields of a CBOR map or array. Unknown fields are ignored, but a map retains them, so that they survive re-encoding.
 package struct CBORFields: Sendable {
-    /// The fields of a map.
+    /// The fields, if the structure is a map.
     package private(set) var pairs: [CBOR.Pair] = []
-    /// The fields of an array.
+    /// The fields, if the structure is an array.
     package private(set) var elements: [CBOR] = []
     private let structure: String
 
-    /// An empty map, to be written.
+    /// Creates an empty map for writing.
     package init() { structure = "map" }
 
     /// Reads a map.
@@ -58,7 +58,7 @@ package struct CBORFields: Sendable {
         return try message(CBOR(canonical: bytes), of: structure)
     }
 
-    /// The map that was written.
+    /// The fields as a CBOR map.
     package var item: CBOR { .map(pairs) }
 
     package var count: Int { pairs.count + elements.count }
@@ -77,7 +77,7 @@ package struct CBORFields: Sendable {
 
     package func has(_ key: UInt64) -> Bool { self[key] != nil }
 
-    /// Refuses the structure unless the condition holds.
+    /// Throws `CBORError.unexpected` unless the condition holds.
     package func require(_ condition: Bool, _ name: String? = nil) throws(CBORError) {
         guard condition else { throw refusal(name) }
     }
@@ -113,7 +113,7 @@ extension CBORFields {
         return value
     }
 
-    /// An unsigned number that must fit the type asked for. Unspecialized, the conversion is slow.
+    /// Reads an unsigned integer that must fit in `T`. The function is specialized because the generic conversion is slow.
     @specialized(where T == UInt8)
     @specialized(where T == UInt16)
     @specialized(where T == UInt32)
@@ -124,7 +124,7 @@ extension CBORFields {
         try required(T(exactly: unsigned(key, name)), name)
     }
 
-    /// A signed number that was written by `CBOR.bitPattern`.
+    /// Reads a signed integer that was encoded with `CBOR.bitPattern`.
     package func bitPattern(_ key: UInt64, _ name: String? = nil) throws(CBORError) -> Int32 {
         Int32(bitPattern: try integer(key, name))
     }
@@ -137,7 +137,7 @@ extension CBORFields {
         try required(self[key]?.asWallTime, name)
     }
 
-    /// A duration in milliseconds.
+    /// Reads a duration that is encoded in milliseconds, and must not exceed `maximum`.
     package func duration(
         _ key: UInt64, _ name: String? = nil, maximum: MonotonicTime.Duration
     ) throws(CBORError) -> MonotonicTime.Duration {
@@ -148,40 +148,40 @@ extension CBORFields {
         try required(self[key]?.asBool, name)
     }
 
-    /// False also where the field is missing or of another type.
+    /// Returns whether the field is the Boolean true. Returns false if it is missing or has another type.
     package func isTrue(_ key: UInt64) -> Bool { self[key]?.asBool == true }
 
-    /// A case of an enumeration, by its number.
+    /// Reads an enum case from its integer raw value.
     package func choice<T: RawRepresentable>(_ key: UInt64, _ name: String? = nil) throws(CBORError) -> T
     where T.RawValue: FixedWidthInteger {
         try required(T(rawValue: integer(key, name)), name)
     }
 }
 
-// MARK: - Texts and bytes
+// MARK: - Text and byte strings
 
 extension CBORFields {
-    /// A text of at most `maximum` bytes.
+    /// Reads a text string of at most `maximum` bytes.
     package func text(_ key: UInt64, _ name: String? = nil, maximum: Int = .max) throws(CBORError) -> String {
         guard case .text(let value)? = self[key], value.utf8.count <= maximum else { throw refusal(name) }
         return value
     }
 
-    /// A value that is spelled as a text. `parse` refuses by nil or by any error.
+    /// Reads a text string and converts it with `parse`, which rejects it by returning nil or throwing.
     package func text<T>(_ key: UInt64, _ name: String? = nil, as parse: (String) throws -> T?)
         throws(CBORError) -> T
     {
         try required(try? parse(text(key, name)), name)
     }
 
-    /// A case of an enumeration, by its text.
+    /// Reads an enum case from its string raw value.
     package func choice<T: RawRepresentable<String>>(_ key: UInt64, _ name: String? = nil) throws(CBORError)
         -> T
     {
         try required(T(rawValue: text(key, name)), name)
     }
 
-    /// A byte string, of exactly `count` bytes where given.
+    /// Reads a byte string of at most `maximum` bytes, which must have exactly `count` bytes if `count` is given.
     package func bytes(
         _ key: UInt64, _ name: String? = nil, count: Int? = nil, maximum: Int = .max
     ) throws(CBORError) -> [UInt8] {
@@ -191,7 +191,7 @@ extension CBORFields {
         return value
     }
 
-    /// A value that is encoded as a byte string. `parse` refuses by nil or by any error.
+    /// Reads a byte string and converts it with `parse`, which rejects it by returning nil or throwing.
     package func bytes<T>(_ key: UInt64, _ name: String? = nil, as parse: ([UInt8]) throws -> T?)
         throws(CBORError) -> T
     {
@@ -202,12 +202,12 @@ extension CBORFields {
 // MARK: - Nested structures and lists
 
 extension CBORFields {
-    /// A field of any type, for the reader of a nested structure.
+    /// Returns a required field of any type, for decoding a nested structure.
     package func item(_ key: UInt64, _ name: String? = nil) throws(CBORError) -> CBOR {
         try required(self[key], name)
     }
 
-    /// A nested structure; nil where the field is null or missing.
+    /// Decodes a nested structure with `read`, or returns nil if the field is null or missing.
     package func unlessNull<T>(_ key: UInt64, as read: (CBOR) throws(CBORError) -> T) throws(CBORError) -> T?
     {
         guard let item = self[key], item != .null else { return nil }
@@ -221,12 +221,12 @@ extension CBORFields {
         return items
     }
 
-    /// Empty where the field is missing.
+    /// Reads an array, or returns an empty array if the field is missing.
     package func optionalArray(_ key: UInt64, _ name: String? = nil) throws(CBORError) -> [CBOR] {
         has(key) ? try array(key, name) : []
     }
 
-    /// An array of which `parse` understands every element.
+    /// Reads an array and converts each element with `parse`. Throws if any element is rejected.
     package func list<T>(
         _ key: UInt64, _ name: String? = nil, atMost maximum: Int = .max, as parse: (CBOR) throws -> T?
     ) throws(CBORError) -> [T] {
@@ -245,14 +245,14 @@ extension CBORFields {
         try list(key, name) { try $0.asText.flatMap(parse) }
     }
 
-    /// At most `count` byte strings, of at most `maximum` bytes each.
+    /// Reads an array of at most `count` byte strings, each of at most `maximum` bytes.
     package func byteStrings(
         _ key: UInt64, _ name: String? = nil, count: Int = .max, bytes maximum: Int = .max
     ) throws(CBORError) -> [[UInt8]] {
         try list(key, name, atMost: count) { $0.asBytes.flatMap { $0.count <= maximum ? $0 : nil } }
     }
 
-    /// A map whose keys are texts, and of which `parse` understands every value.
+    /// Reads a map with text keys, and converts each value with `parse`. Throws if any value is rejected.
     @specialized(where T == String)
     package func members<T>(
         _ key: UInt64, _ name: String? = nil, atMost maximum: Int = .max, as parse: (CBOR) -> T?

@@ -2,8 +2,7 @@
 ///
 /// It is computed eight bytes at a time, by eight tables (Kounavis and Berry 2005: slicing by 8).
 package enum CRC32C {
-    /// - Parameter prefix: the checksum of what goes before `bytes`, so that a checksum can be taken in
-    ///   parts; zero at the start.
+    /// - Parameter prefix: the checksum of the preceding data, so that a checksum can be computed incrementally; zero at the start.
     package static func checksum(_ bytes: UnsafeRawBufferPointer, after prefix: UInt32 = 0) -> UInt32 {
         tables.withUnsafeBufferPointer { tables in
             var crc = ~prefix
@@ -25,7 +24,7 @@ package enum CRC32C {
         bytes.withUnsafeBytes { checksum($0, after: prefix) }
     }
 
-    /// The eight tables are concatenated; the first is the ordinary single-byte table.
+    /// Processes eight bytes. `tables` holds the eight lookup tables concatenated, starting with the ordinary single-byte table.
     private static func slice(_ word: UInt64, _ tables: UnsafeBufferPointer<UInt32>) -> UInt32 {
         let low = tables[1792 &+ Int(word & 255)] ^ tables[1536 &+ Int(word >> 8 & 255)]
         let second = tables[1280 &+ Int(word >> 16 & 255)] ^ tables[1024 &+ Int(word >> 24 & 255)]

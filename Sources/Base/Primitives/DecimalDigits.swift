@@ -1,8 +1,8 @@
 extension UInt64 {
-    /// The most digits that a number has.
+    /// The maximum number of decimal digits of a `UInt64`.
     package static let digitsMaximum = 20
 
-    /// Writes the number in decimal, with zeros in front up to `width`. Much quicker than `String(_:)`.
+    /// Writes the number in decimal, padded with leading zeros to `width`. Much faster than `String(_:)`.
     ///
     /// - Returns: the position after the last digit.
     @inline(__always)

@@ -1,10 +1,10 @@
-/// Redis's glob patterns: `*`, `?`, `[a-z]`, `[^a]` and `\`. In time of at most pattern × text.
+/// A Redis glob pattern, with `*`, `?`, `[a-z]`, `[^a]` and `\`. Matching takes O(pattern length × text length) time.
 package struct GlobPattern: Sendable {
     private let pattern: [UInt8]
 
     package init(_ pattern: [UInt8]) { self.pattern = pattern }
 
-    /// `*`: everything matches.
+    /// Whether the pattern is `*`, which matches everything.
     package var isEverything: Bool { pattern == [UInt8(ascii: "*")] }
 
     package func matches(_ text: [UInt8], ignoringCase: Bool = false) -> Bool {
@@ -15,7 +15,7 @@ package struct GlobPattern: Sendable {
         guard !text.isEmpty else { return pattern.isEmpty }
         var position = 0
         var index = 0
-        // Where to backtrack if the pattern after the last `*` doesn't match: the same pattern, one byte later.
+        // The backtracking point: if the pattern after the last `*` doesn't match, it is retried one byte later in the text.
         var retry: (position: Int, index: Int)?
         while index < text.count {
             if position < pattern.count, pattern[position] == UInt8(ascii: "*") {
@@ -38,7 +38,7 @@ package struct GlobPattern: Sendable {
         return position == pattern.count
     }
 
-    /// The pattern position after the element at `position`, if that element matches the byte.
+    /// Matches one pattern element against `byte`. Returns the pattern position after the element, or nil if it doesn't match.
     private func step(_ index: Int, _ byte: UInt8, _ ignoringCase: Bool) -> Int? {
         func fold(_ byte: UInt8) -> UInt8 { ignoringCase ? byte.lowercased : byte }
         switch pattern[index] {
@@ -55,7 +55,7 @@ package struct GlobPattern: Sendable {
         let isNegated = position < pattern.count && pattern[position] == UInt8(ascii: "^")
         if isNegated { position += 1 }
         var isIn = false
-        // A class that isn't closed ends with the pattern.
+        // A character class without a closing `]` extends to the end of the pattern.
         while position < pattern.count, pattern[position] != UInt8(ascii: "]") {
             if pattern[position] == UInt8(ascii: "\\"), position + 1 < pattern.count {
                 position += 1

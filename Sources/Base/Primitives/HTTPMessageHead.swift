@@ -3,17 +3,17 @@
 /// The parser accepts bare line feeds and repeated spaces, as people type them. That is safe because each connection carries one
 /// request, so no two parsers have to agree on where the next one begins.
 package struct HTTPMessageHead: Equatable, Sendable {
-    /// A message, cut at its first empty line.
+    /// A message split at its first empty line, into the header lines and the remaining bytes.
     package typealias Parts = (lines: [UInt8], rest: ArraySlice<UInt8>)
 
     package let startLine: String
     /// The fields by lower-case name. If a name repeats, the last field wins.
     package private(set) var fields: [String: String] = [:]
-    /// Whether a line lacks the name or the colon.
+    /// Whether a header line lacks the field name or the colon.
     package private(set) var hasMalformedField = false
     private let words: [ArraySlice<UInt8>]
 
-    /// - Parameter bytes: all lines before the empty one.
+    /// - Parameter bytes: the message's bytes before the first empty line.
     package init(parsing bytes: [UInt8]) {
         let lines = bytes.split { $0 == UInt8(ascii: "\r") || $0 == UInt8(ascii: "\n") }
         startLine = HTTPMessageHead.text(lines.first ?? [])
@@ -29,21 +29,21 @@ package struct HTTPMessageHead: Equatable, Sendable {
         }
     }
 
-    /// Nil unless this is a request of HTTP/1.
+    /// The request's method and target; nil unless this is an HTTP/1 request.
     package var request: (method: String, target: String)? {
         guard words.count == 3, words[2].starts(with: "HTTP/1.".utf8) else { return nil }
         return (HTTPMessageHead.text(words[0]), HTTPMessageHead.text(words[1]))
     }
 
-    /// Nil unless this is a response.
+    /// The response's status code; nil unless this is a response.
     package var status: Int? {
         guard words.count > 1, words[0].starts(with: "HTTP/".utf8) else { return nil }
         return Int(HTTPMessageHead.text(words[1]))
     }
 
-    /// Nil until the empty line has arrived.
+    /// Splits a message at its first empty line. Returns nil if that line hasn't arrived yet.
     ///
-    /// - Parameter searched: how many of the bytes an earlier call has seen.
+    /// - Parameter searched: the number of bytes that an earlier call has already scanned.
     package static func split(_ bytes: [UInt8], searched: Int = 0) -> Parts? {
         let ends: [[UInt8]] = [[13, 10, 13, 10], [10, 10]]
         for index in bytes.indices.dropFirst(max(0, searched - 3)) where bytes[index] <= 13 {
@@ -55,14 +55,16 @@ package struct HTTPMessageHead: Equatable, Sendable {
 
     // MARK: Writing
 
-    /// - Parameter fields: each `Name: value`.
+    /// Encodes a request head. Each element of `fields` has the form `Name: value`.
     package static func encodeRequest(_ method: String, _ target: String, fields: [String]) -> [UInt8] {
         encode(["\(method) \(target) HTTP/1.1"] + fields)
     }
 
+    /// Encodes a response head.
+    ///
     /// - Parameters:
-    ///   - status: such as `200 OK`.
-    ///   - fields: each `Name: value`.
+    ///   - status: the status code and reason, such as `200 OK`.
+    ///   - fields: the header lines, each of the form `Name: value`.
     package static func encodeResponse(_ status: String, fields: [String]) -> [UInt8] {
         encode(["HTTP/1.1 \(status)"] + fields)
     }

@@ -1,5 +1,5 @@
 extension Collection<UInt8> {
-    /// Lower-case hexadecimal, two digits a byte.
+    /// The bytes in lower-case hexadecimal, with two digits per byte.
     package var hex: String {
         String(unsafeUninitializedCapacity: count * 2) { out in
             var index = 0
@@ -14,7 +14,7 @@ extension Collection<UInt8> {
 }
 
 @usableFromInline package enum Hex {
-    /// - Parameter value: 0 to 15.
+    /// Returns the lower-case ASCII hexadecimal digit for a value from 0 to 15.
     @inlinable package static func digit(_ value: UInt8) -> UInt8 {
         value &+ (value < 10 ? UInt8(ascii: "0") : UInt8(ascii: "a") - 10)
     }
@@ -30,7 +30,7 @@ extension Collection<UInt8> {
 }
 
 extension [UInt8] {
-    /// The bytes that `hex` spells, or nil where it isn't an even number of hexadecimal digits.
+    /// Decodes hexadecimal text. Returns nil unless it is an even number of hexadecimal digits.
     package init?(hex: some StringProtocol) {
         let digits = [UInt8](hex.utf8)
         guard digits.count % 2 == 0 else { return nil }

@@ -1,6 +1,6 @@
 /// An IPv4 (4 bytes) or IPv6 (16 bytes) address, in network order.
 ///
-/// Held in place and not as an array: every connection makes several.
+/// The address is stored inline rather than in an array, because every connection creates several.
 package struct IPAddress: Hashable, Sendable, CustomStringConvertible {
     /// The address's 128 bits; an IPv4 address is the last 32 of `low`.
     package let high: UInt64
@@ -14,14 +14,14 @@ package struct IPAddress: Hashable, Sendable, CustomStringConvertible {
         low = bytes.suffix(8).reduce(0) { $0 << 8 | UInt64($1) }
     }
 
-    /// IPv4, from the number whose most significant byte is the first of the dotted form.
+    /// Creates an IPv4 address. The most significant byte of `number` is the first byte of the dotted form.
     package init(v4 number: UInt32) {
         isIPv4 = true
         high = 0
         low = UInt64(number)
     }
 
-    /// IPv6, from its two halves.
+    /// Creates an IPv6 address from its upper and lower 64 bits.
     package init(high: UInt64, low: UInt64) {
         isIPv4 = false
         self.high = high
@@ -45,7 +45,8 @@ package struct IPAddress: Hashable, Sendable, CustomStringConvertible {
         v4.map { IPAddress.text(ofIPv4: $0, port: nil) } ?? textOfIPv6
     }
 
-    /// Without interpolation, which is slow for numbers: every record of a flow has two of these.
+    /// Formats an IPv4 address and optional port. Avoids string interpolation, which is slow for numbers, because every flow
+    /// record has two addresses.
     fileprivate static func text(ofIPv4 number: UInt32, port: UInt16?) -> String {
         String(unsafeUninitializedCapacity: port == nil ? 15 : 21) { text in
             var count = 0
@@ -62,7 +63,7 @@ package struct IPAddress: Hashable, Sendable, CustomStringConvertible {
         }
     }
 
-    /// RFC 5952: the longest run of zeros, of two groups at least, is written as `::`.
+    /// The IPv6 address in RFC 5952 format, in which the longest run of at least two zero groups is written as `::`.
     private var textOfIPv6: String {
         let groups = [high, low].flatMap { half in
             [48, 32, 16, 0].map { UInt16(truncatingIfNeeded: half >> UInt64($0)) }
@@ -84,7 +85,7 @@ package struct IPAddress: Hashable, Sendable, CustomStringConvertible {
     }
 }
 
-/// An address and port of either protocol.
+/// An IPv4 or IPv6 address and a port.
 package struct Endpoint: Hashable, Sendable, CustomStringConvertible {
     package var address: IPAddress
     package var port: UInt16

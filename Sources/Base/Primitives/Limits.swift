@@ -1,8 +1,8 @@
-/// The list of limits, which the modules above extend by their own. Each is tested at its value and one past
-/// it; a full queue refuses.
+/// The namespace for limits, which higher-level modules extend with their own. Each limit is tested at its value and one past it;
+/// a full queue rejects new entries.
 package enum Limits {
-    /// Levels below the outermost item of a CBOR encoding.
+    /// The maximum nesting depth below the outermost item of a CBOR encoding.
     package static let cborDepthMaximum = 8
-    /// The size of a gossip message: a frame of one record.
+    /// The maximum size of a state gossip message, which is one frame in one record.
     package static let stateMessageBytesMaximum = 60_000
 }

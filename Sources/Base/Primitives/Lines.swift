@@ -1,5 +1,5 @@
-// The lines of a text that somebody may have saved on another system. Swift takes "\r\n" for one character, so that a split
-// at "\n" finds no line there.
+// Splits text into lines, with the line endings of any operating system. Swift treats "\r\n" as one character, so splitting at
+// "\n" alone would miss those line endings.
 
 extension StringProtocol {
     /// The text's lines without line endings, including empty lines.

@@ -1,6 +1,5 @@
 extension WallTime {
-    /// `2026-03-01T12:34:56.789Z` (RFC 3339 §5.6). Years outside 0–9999 can't be written so, and are
-    /// shown as the nearest that can.
+    /// The time in the format `2026-03-01T12:34:56.789Z` (RFC 3339 §5.6). Times outside the years 0–9999 are clamped to that range.
     package var rfc3339: String {
         let earliest: Int64 = -62_167_219_200_000
         let latest: Int64 = 253_402_300_799_999
@@ -25,8 +24,8 @@ extension WallTime {
         }
     }
 
-    /// The proleptic Gregorian date of a day counted from 1970-01-01. Years are counted from March, so
-    /// that the leap day is a year's last; 400 years, an era, have 146,097 days always.
+    /// Returns the proleptic Gregorian date of a day counted from 1970-01-01. The algorithm starts years in March, so that the
+    /// leap day comes last, and uses 400-year eras, which always have 146,097 days.
     package static func civil(daysSinceEpoch days: Int64) -> (year: Int64, month: Int64, day: Int64) {
         let (era, dayOfEra) = floorDivide(days + 719_468, 146_097)
         let yearOfEra =
@@ -45,7 +44,7 @@ extension WallTime {
 }
 
 extension WallTime {
-    /// Seconds since 1970 of an RFC 3339 time in UTC (`2026-01-31T12:00:00.123Z`); nil for anything else.
+    /// Parses an RFC 3339 time in UTC (`2026-01-31T12:00:00.123Z`) into seconds since 1970. Returns nil for any other format.
     package static func seconds(rfc3339 text: String) -> Int? {
         let bytes = Array(text.utf8)
         guard bytes.count >= 20, bytes.last == UInt8(ascii: "Z"), bytes[4] == UInt8(ascii: "-"),
@@ -58,15 +57,15 @@ extension WallTime {
             let hour = number(11..<13), let minute = number(14..<16), let second = number(17..<19),
             (1...12).contains(month), (1...31).contains(day)
         else { return nil }
-        // Days from the civil date, counting years from March so that the leap day comes last.
+        // Convert the date to days since 1970, starting years in March so that the leap day comes last.
         let shifted = month > 2 ? year : year - 1
         let dayOfYear = (153 * (month > 2 ? month - 3 : month + 9) + 2) / 5 + day - 1
         let days = shifted * 365 + shifted / 4 - shifted / 100 + shifted / 400 + dayOfYear - 719_468
         return days * 86_400 + hour * 3600 + minute * 60 + second
     }
 
-    /// Milliseconds since 1970 of a time as sidecars write it: `2026-01-31T12:00:00.123Z`, three digits
-    /// and no others.
+    /// Parses a time in the sidecars' format, `2026-01-31T12:00:00.123Z` with exactly three fractional digits, into milliseconds
+    /// since 1970.
     package static func milliseconds(rfc3339 text: String) -> Int? {
         let bytes = Array(text.utf8)
         guard bytes.count == 24, bytes[19] == UInt8(ascii: "."), let seconds = seconds(rfc3339: text),

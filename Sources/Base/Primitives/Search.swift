@@ -1,4 +1,5 @@
-// Searching without the standard library's string processing, which brings its regular expressions into each process that uses it.
+// Subsequence search that avoids the standard library's string processing, which would link its regular expression engine into
+// every process that uses it.
 
 extension Collection where Element: Equatable {
     /// The first occurrence of `part`. Takes O(`part` × `self`) time, so use it for short parts.
@@ -22,7 +23,7 @@ extension Collection where Element: Equatable {
 
     package func includes(_ part: some Collection<Element>) -> Bool { range(ofFirst: part) != nil }
 
-    /// Returns the whole collection if it doesn't begin with the prefix.
+    /// Returns the collection without `prefix`, or the whole collection if it doesn't begin with `prefix`.
     package func dropping(prefix: some Collection<Element>) -> SubSequence {
         dropFirst(starts(with: prefix) ? prefix.count : 0)
     }

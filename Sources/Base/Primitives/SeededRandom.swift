@@ -1,4 +1,5 @@
-/// SplitMix64 (Steele, Lea, Flood 2014): one seed gives one sequence, on every machine. Only for choices that may be predictable.
+/// SplitMix64 (Steele, Lea, Flood 2014), which gives the same sequence for a seed on every machine. Use it only for choices that
+/// needn't be unpredictable.
 package struct SeededRandom: RandomNumberGenerator, Sendable {
     private var state: UInt64
 

@@ -1,6 +1,6 @@
-// Time as the core sees it: an argument, never something it reads.
+// Time types for the core logic, which receives the time as an argument and never reads a clock.
 
-/// Nanoseconds of a clock that never steps (CLOCK_BOOTTIME in the shells, virtual in the simulator).
+/// A time in nanoseconds on a clock that never jumps: CLOCK_BOOTTIME in real processes, and virtual time in the simulator.
 package struct MonotonicTime: Hashable, Comparable, Sendable {
     package var nanoseconds: UInt64
 
@@ -49,14 +49,14 @@ package struct MonotonicTime: Hashable, Comparable, Sendable {
 }
 
 extension MonotonicTime? {
-    /// nil is later than any time.
+    /// Returns the earlier of two times, treating nil as later than any time.
     package static func earlier(_ one: MonotonicTime?, _ other: MonotonicTime?) -> MonotonicTime? {
         guard let one, let other else { return one ?? other }
         return min(one, other)
     }
 }
 
-/// Milliseconds since 1970-01-01 UTC, as certificates and records use them. It may step.
+/// A wall-clock time in milliseconds since 1970-01-01 UTC, as used in certificates and records. This clock may jump.
 package struct WallTime: Hashable, Comparable, Sendable {
     package var milliseconds: Int64
 
@@ -81,7 +81,7 @@ package struct WallTime: Hashable, Comparable, Sendable {
     }
 }
 
-/// Both clocks, read together at one input.
+/// The monotonic and wall-clock times, read together for one input event.
 package struct Now: Hashable, Sendable {
     package var monotonic: MonotonicTime
     package var wall: WallTime

@@ -1,11 +1,13 @@
-/// Deadlines by name, the earliest first. Setting a name again moves its deadline; a moved or removed
-/// one stays in the heap until it comes up, and is then passed over.
+/// A priority queue of named deadlines, with the earliest first. Setting a name again moves its deadline. A moved or removed
+/// entry stays in the heap, and is skipped when it reaches the top.
 ///
-/// Public, and so free of the package's own types: only then can another module specialize it for its own `Name`.
+/// The type is public, and so uses none of the package's own types, because only then can another module specialize it for its
+/// own `Name`.
 public struct TimerQueue<Name: Hashable, Time: Comparable> {
     @usableFromInline var heap: [(time: Time, name: Name)] = []
     @usableFromInline var deadlines: [Name: Time] = [:]
-    /// Whether the heap's first entry may have been moved or removed. It is asked for far more often than it changes.
+    /// Whether the heap's first entry may have been moved or removed. The flag saves a lookup, because that entry is read far
+    /// more often than it changes.
     @usableFromInline var mayBeStale = false
 
     @inlinable public init() {}
@@ -32,7 +34,7 @@ public struct TimerQueue<Name: Hashable, Time: Comparable> {
         if deadlines.removeValue(forKey: name) != nil, heap.first?.name == name { mayBeStale = true }
     }
 
-    /// Takes the earliest name whose deadline isn't after `now`.
+    /// Removes and returns the name with the earliest deadline, or returns nil if no deadline is at or before `now`.
     @inlinable public mutating func popDue(at now: Time) -> Name? {
         dropStale()
         guard let first = heap.first, first.time <= now else { return nil }

@@ -1,6 +1,6 @@
 // A rate limit that allows a burst, and then a steady rate.
 
-/// A token bucket. It is full at first.
+/// A token bucket, which starts full.
 package struct TokenBucket: Sendable {
     private let burst: Int
     /// Nanoseconds per new token.
@@ -14,7 +14,7 @@ package struct TokenBucket: Sendable {
         left = burst
     }
 
-    /// - Returns: false where there is none left.
+    /// Consumes one token. Returns false if none is left.
     package mutating func take(at now: MonotonicTime) -> Bool {
         fill(at: now)
         guard left > 0 else { return false }

@@ -1,19 +1,17 @@
-// How structures grow: the rule of unknown fields and of versions, which certificates, announcements and
-// tombstones share.
+// Forward compatibility: the rules for versions and unknown fields that certificates, announcements and tombstones share.
 //
 // Theory of operation
 //
-//   Such a structure is a CBOR map with unsigned keys. Fields 0 and 1 are the version that wrote it and
-//   the lowest version that may read it. Keys below 64 belong to the first schema; a later one adds keys
-//   from 64 on, an even one where a reader that doesn't know it may go on without it, an odd one where
-//   it may not. So a reader
-//     - refuses a structure whose minimum reader version is above its own,
-//     - refuses an unknown key that is odd, below 64, or not an unsigned integer,
-//     - keeps every other unknown field, and with it the bytes of the whole.
+//   Such a structure is a CBOR map with unsigned keys. Fields 0 and 1 are the version that wrote it and the lowest version that
+//   may read it. Keys below 64 belong to the first schema. Later schemas add keys from 64 on: an even key if older readers may
+//   ignore the field, and an odd key if they may not. So a reader
+//     - rejects a structure whose minimum reader version is above its own,
+//     - rejects an unknown key that is odd, below 64, or not an unsigned integer,
+//     - preserves every other unknown field, and with it the structure's exact encoding.
 
-/// Which version wrote a structure, and which may read it.
+/// The format version that wrote a structure, and the lowest version that may read it.
 package struct StructureVersion: Hashable, Sendable {
-    /// The version that this code writes, and the highest minimum that it can read.
+    /// The format version that this code writes, which is also the highest minimum reader version that it accepts.
     package static let current: UInt64 = 1
 
     package var writer: UInt64
@@ -37,7 +35,7 @@ package struct VersionedFields: Sendable {
         case malformed(CBORError)
     }
 
-    /// The fields that the reader knows, and the two of the versions.
+    /// The fields that this reader knows, including the two version fields.
     package var known: CBORFields
     package let version: StructureVersion
     /// The unknown fields, unchanged.
@@ -51,11 +49,11 @@ package struct VersionedFields: Sendable {
         known[Key.minimumReader] = .unsigned(version.minimumReader)
     }
 
-    /// Reads the map and applies the rule.
+    /// Decodes the map, and checks its version and unknown fields.
     ///
     /// - Parameters:
-    ///   - keys: the structure's own keys, besides the two of the versions.
-    ///   - later: those of its keys that came after the first schema.
+    ///   - keys: the structure's keys in the first schema, other than the two version keys.
+    ///   - later: the known keys that were added after the first schema.
     package init(
         canonical bytes: [UInt8], of structure: String, keys: ClosedRange<UInt64>, later: Set<UInt64> = []
     ) throws(Refusal) {

@@ -1,7 +1,7 @@
-/// An error of a structure that is read as `VersionedFields`: each of them can fail in these four ways.
+/// The error type of a structure that is decoded as `VersionedFields`. Every such structure can fail in these four ways.
 package protocol VersionedFieldsError: Error {
     static func malformed(_ error: CBORError) -> Self
-    /// A field that is missing, of a wrong type, impossible, or past its limit.
+    /// A field is missing, has the wrong type or an invalid value, or exceeds its limit.
     static func invalid(field: String) -> Self
     static func unknownCriticalField(_ key: UInt64) -> Self
     static func needsReader(version: UInt64) -> Self

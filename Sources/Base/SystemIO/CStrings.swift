@@ -1,13 +1,13 @@
 import Glibc
 
-/// Strings as C wants them: an array that ends with null. A process that executes another program needn't free them.
+/// A null-terminated array of C strings. A process that is about to execute another program needn't free it.
 package struct CStrings {
     package let pointers: UnsafeMutablePointer<UnsafeMutablePointer<CChar>?>
     private let count: Int
 
     package init(_ strings: [String]) { self.init(copies: strings.map { strdup($0) }) }
 
-    /// - Parameter copies: made by strdup(3).
+    /// - Parameter copies: strings allocated by strdup(3), which `free()` releases.
     package init(copies: [UnsafeMutablePointer<CChar>?]) {
         count = copies.count
         pointers = .allocate(capacity: count + 1)

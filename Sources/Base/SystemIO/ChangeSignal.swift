@@ -1,4 +1,4 @@
-// Wakes a loop when files or directories may have changed, by inotify(7). The loop then looks for itself what has.
+// Wakes an event loop through inotify(7) when files or directories may have changed. The loop must find out itself what changed.
 
 import Glibc
 
@@ -6,10 +6,10 @@ package final class ChangeSignal {
     private static let events = UInt32(
         IN_ATTRIB | IN_CLOSE_WRITE | IN_MOVED_FROM | IN_MOVED_TO | IN_CREATE | IN_DELETE | IN_ONLYDIR)
 
-    /// Has input after a change, until `clear`.
+    /// The inotify descriptor, which is readable from a change until `clear` is called.
     package let descriptor: Int32
 
-    /// Nil where the user has no inotify instance left.
+    /// Returns nil if no inotify instance can be created, as when the user's limit is reached.
     package init?() {
         descriptor = inotify_init1(O_NONBLOCK | O_CLOEXEC)
         guard descriptor >= 0 else { return nil }
@@ -17,10 +17,10 @@ package final class ChangeSignal {
 
     deinit { if descriptor >= 0 { close(descriptor) } }
 
-    /// Watches the entries of each directory. For a file, and for a missing path, the nearest directory above it is watched, so
-    /// call this again after each change, before the paths are read.
+    /// Watches the entries of each directory. For a file or a missing path, the nearest directory above it is watched, so call
+    /// this again after each change, before reading the paths.
     ///
-    /// - Returns: false if the kernel won't report all of them.
+    /// - Returns: false if a path couldn't be watched.
     package func watch(_ paths: [String]) -> Bool {
         paths.allSatisfy { path in
             var directory: Substring = path[...]
@@ -34,7 +34,7 @@ package final class ChangeSignal {
         }
     }
 
-    /// Discards the events so far, or most of them if they keep coming.
+    /// Discards the pending events. The number of reads is bounded, so some may remain if events keep arriving.
     package func clear() {
         withUnsafeTemporaryAllocation(byteCount: 16 << 10, alignment: 8) { buffer in
             for _ in 0..<64 where read(descriptor, buffer.baseAddress, buffer.count) <= 0 { return }

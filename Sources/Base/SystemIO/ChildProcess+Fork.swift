@@ -1,16 +1,16 @@
-// Children that run mesh's own code: as workers, or to prepare what posix_spawn(3) can't before they execute a program.
-// Only a process with one thread may fork, since a lock that another thread holds would stay locked in the child.
+// Forked children that run mesh's own code, either as workers or to perform setup that posix_spawn(3) can't before executing a
+// program. Only a single-threaded process may fork, because a lock that another thread holds would stay locked in the child.
 
 import CLinuxShims
 import Glibc
 
 extension ChildProcess {
-    /// Runs `body` in a copy of this process, which has its descriptors and its signal mask, and never returns to the caller's code.
+    /// Forks, and runs `body` in the child, which inherits the descriptors and signal mask and exits when `body` returns.
     ///
     /// - Parameters:
-    ///   - parentDeathSignal: the child gets it when this process ends.
+    ///   - parentDeathSignal: the signal that the child receives when this process exits.
     ///   - body: returns the child's exit code.
-    /// - Returns: nil with errno where no process can be started.
+    /// - Returns: the child's process id, or nil with errno set if the fork fails.
     @discardableResult
     package static func fork(parentDeathSignal: Int32? = nil, _ body: () -> Int32) -> pid_t? {
         let child: pid_t = mesh_fork()
@@ -19,7 +19,8 @@ extension ChildProcess {
         _exit(body())
     }
 
-    /// As `fork`, in an orphan that the caller needn't reap. False with errno where the first of its two forks fails.
+    /// Runs `body` in a double-forked orphan process, which the caller needn't reap. Returns false with errno set if the first
+    /// fork fails.
     @discardableResult
     package static func forkDetached(inNewSession: Bool = false, _ body: () -> Int32) -> Bool {
         let parent: pid_t? = fork {
@@ -32,14 +33,14 @@ extension ChildProcess {
         return true
     }
 
-    /// Leaves no signal of this process blocked or ignored. A program that it executes would inherit both.
+    /// Unblocks all signals and stops ignoring any, because an executed program would inherit both settings.
     package static func resetSignals() {
         var none = sigset_t()
         sigemptyset(&none)
         mesh_reset_signals(&none, &none)
     }
 
-    /// Turns a forked child into a program that inherits only the standard streams. It exits with 127 where that fails.
+    /// Executes a program in a forked child, with only the standard streams left open. Exits with 127 if that fails.
     ///
     /// - Parameter words: the program's path and its arguments.
     package static func execute(

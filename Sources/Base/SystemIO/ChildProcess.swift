@@ -1,17 +1,17 @@
-// Starts another program by posix_spawn(3), which is safe beside threads, and waits for children.
+// Starts another program with posix_spawn(3), which is safe in a multithreaded process, and waits for children.
 
 import CLinuxShims
 import Glibc
 
 package struct ChildProcess {
-    /// A change of the child's descriptors; they are made in their order.
+    /// An action on the child's file descriptors. The actions are applied in order.
     package enum Descriptor {
         case copy(Int32, to: Int32)
         case null(Int32)
         case close(Int32)
     }
 
-    /// The process group, by which the signals of a terminal reach it.
+    /// The child's process group, which determines whether signals from the terminal reach it.
     package enum Group {
         case inherited
         case own
@@ -19,13 +19,13 @@ package struct ChildProcess {
     }
 
     private let words: [String]
-    /// The executable, where that isn't the first word. A name without a slash is looked for on the PATH.
+    /// The executable, if it differs from the first argument. A name without a slash is looked up on the PATH.
     package var program: String?
-    /// Nil for this process's own.
+    /// The child's environment variables; nil to inherit this process's environment.
     package var variables: [String]?
     package var descriptors: [Descriptor]
     package var group = Group.inherited
-    /// Whether the child gets the signals that this process has blocked.
+    /// Whether the child starts with an empty signal mask, instead of inheriting this process's blocked signals.
     package var unblocksSignals = false
 
     /// POSIX_SPAWN_SETSID, a GNU extension of <spawn.h> that Swift's Glibc leaves out.
@@ -36,7 +36,7 @@ package struct ChildProcess {
         self.descriptors = descriptors
     }
 
-    /// Nil with errno where it can't be started.
+    /// Starts the program. Returns its process id, or nil with errno set if it can't be started.
     package func spawn() -> pid_t? {
         var actions = posix_spawn_file_actions_t()
         posix_spawn_file_actions_init(&actions)
@@ -70,7 +70,7 @@ package struct ChildProcess {
         return code == 0 ? process : nil
     }
 
-    /// Starts the program with a pipe in the place of one standard stream. The caller closes its own end.
+    /// Starts the program with one standard stream connected to a pipe. The caller must close the returned end of the pipe.
     package func spawn(piping stream: Int32) -> (process: pid_t, pipe: Int32)? {
         var ends: [Int32] = [-1, -1]
         guard mesh_pipe(&ends) == 0 else { return nil }
@@ -84,10 +84,10 @@ package struct ChildProcess {
         return nil
     }
 
-    /// Runs the program to its end. Returns its wait status, or nil with errno where it can't be started.
+    /// Runs the program until it exits. Returns its wait status, or nil with errno set if it can't be started.
     package func run() -> Int32? { spawn().map { ChildProcess.wait(for: $0) } }
 
-    /// As `run()`, with its standard output. After `limit` bytes the program finds that closed.
+    /// Runs the program until it exits, and returns its wait status and standard output. The output pipe is closed after `limit` bytes.
     package func output(upTo limit: Int) -> (status: Int32, bytes: [UInt8])? {
         guard let (process, pipe) = spawn(piping: STDOUT_FILENO) else { return nil }
         let bytes: [UInt8] = FileBytes.read(pipe, upTo: limit) ?? []
@@ -97,9 +97,9 @@ package struct ChildProcess {
 
     // MARK: Waiting
 
-    /// The wait status of a child, once it has ended.
+    /// Waits for a child to exit, and returns its wait status.
     ///
-    /// - Parameter unknown: the result where there is no such child, as when SIGCHLD is ignored.
+    /// - Parameter unknown: the result if there is no such child, as when SIGCHLD is ignored.
     @discardableResult
     package static func wait(for process: pid_t, unknown: Int32 = 0) -> Int32 {
         var status: Int32 = unknown
@@ -107,7 +107,7 @@ package struct ChildProcess {
         return status
     }
 
-    /// - Parameter hasStalled: asked each second; true kills the child.
+    /// Waits for a child to exit, and returns its wait status. Calls `hasStalled` every second, and kills the child if it returns true.
     package static func wait(for process: pid_t, killingIf hasStalled: () -> Bool) -> Int32 {
         let pidfd: Int32 = mesh_pidfd_open(process)
         defer { if pidfd >= 0 { close(pidfd) } }
@@ -119,13 +119,13 @@ package struct ChildProcess {
         }
     }
 
-    /// A child's wait status; nil while it runs, and 0 where there is no such child.
+    /// Reaps a child without blocking. Returns its wait status, nil if it is still running, or 0 if there is no such child.
     package static func reapIfEnded(_ process: pid_t) -> Int32? {
         var status: Int32 = 0
         return waitpid(process, &status, WNOHANG) == 0 ? nil : status
     }
 
-    /// Does nothing for a number below 1, which kill(2) would take for many processes.
+    /// Kills and reaps a child. Does nothing for a process id below 1, which kill(2) would interpret as a set of processes.
     package static func killAndReap(_ process: pid_t) {
         if process > 0, kill(process, SIGKILL) == 0 { wait(for: process) }
     }

@@ -2,10 +2,11 @@ import Glibc
 import Primitives
 
 extension MonotonicTime {
-    /// Continues while the machine is suspended, as leases must.
+    /// Returns the time on the clock that keeps running while the machine is suspended, as leases require.
     package static func current() -> MonotonicTime { MonotonicTime(clock: CLOCK_BOOTTIME) }
 
-    /// Stops while the machine is suspended, as the timeout for a local process must. Never compare it with `current()`.
+    /// Returns the time on the clock that stops while the machine is suspended, as timeouts for local processes require. Never
+    /// compare it with `current()`.
     package static func awake() -> MonotonicTime { MonotonicTime(clock: CLOCK_MONOTONIC) }
 
     package static func awakeMilliseconds() -> Int { Int(awake().nanoseconds / 1_000_000) }
@@ -29,10 +30,10 @@ extension WallTime {
 }
 
 extension Now {
-    /// Both clocks of this host.
+    /// Reads this host's monotonic and wall clocks.
     package static func current() -> Now { Now(monotonic: .current(), wall: .current()) }
 
-    /// The kernel's id of this boot, whose clock is `monotonic`; empty where it doesn't say.
+    /// The kernel's id of the current boot, to which `monotonic` times are relative; empty if it can't be read.
     package static let boot: String = {
         let file = open("/proc/sys/kernel/random/boot_id", O_RDONLY | O_CLOEXEC)
         guard file >= 0 else { return "" }

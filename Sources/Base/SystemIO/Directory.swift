@@ -1,9 +1,9 @@
 import Glibc
 
 package enum Directory {
-    /// Makes a directory, and the missing ones above it. The umask applies to both modes.
+    /// Creates a directory and its missing parents. The umask applies to both modes.
     ///
-    /// - Returns: false where something of that name existed.
+    /// - Returns: false if the path already existed.
     @discardableResult
     package static func make(_ path: String, mode: mode_t = 0o700, parentMode: mode_t) throws(FileError)
         -> Bool
@@ -15,7 +15,7 @@ package enum Directory {
         return try makeOne(path, mode: mode)
     }
 
-    /// Makes a directory and its missing parents with exactly this mode, and waits until the new ones are on the disk.
+    /// Creates a directory and its missing parents with exactly this mode, and syncs the new ones to disk.
     package static func makeDurably(_ path: String, mode: mode_t = 0o700) throws(FileError) {
         for part in path.split(separator: "/") {
             let directory: String = String(path[..<part.endIndex])
@@ -30,17 +30,17 @@ package enum Directory {
     private static func makeOne(_ path: String, mode: mode_t) throws(FileError) -> Bool {
         if mkdir(path, mode) == 0 { return true }
         let code: Int32 = errno
-        // Some file systems refuse a write before they look for the name.
+        // Check for existence too, because some file systems report a write error before they look up the name.
         guard code == EEXIST || access(path, F_OK) == 0 else { throw FileError(path, call: "mkdir", code) }
         return false
     }
 
-    /// Waits until the directory's new and renamed files have their names on the disk.
+    /// Syncs a directory, so that the names of its new and renamed files are on disk.
     package static func sync(_ path: String) throws(FileError) {
         guard Durable.sync(path) else { throw FileError(path, call: "fsync") }
     }
 
-    /// - Parameter path: is absolute.
+    /// Returns the parent directory of an absolute path.
     package static func parent(of path: String) -> String {
         guard let slash = path.lastIndex(of: "/"), slash != path.startIndex else { return "/" }
         return String(path[..<slash])

@@ -1,7 +1,7 @@
-// Sends this process a signal when entries of directories change, by F_NOTIFY of fcntl(2).
+// Sends this process a signal when directory entries change, using F_NOTIFY of fcntl(2).
 //
-// `ChangeSignal` does the same by inotify, but a user has only 128 inotify instances by default. So processes that exist once
-// for each workload use this type.
+// `ChangeSignal` does the same with inotify, but a user has only 128 inotify instances by default. So processes that run once per
+// workload use this type instead.
 
 import CLinuxShims
 import Glibc
@@ -19,18 +19,18 @@ package struct DirectoryNotice {
         package static let repeatedly = Events(rawValue: Int32(MESH_ENTRY_REPEATEDLY))
     }
 
-    /// The process must block this signal, and read it from a descriptor.
+    /// The signal that reports changes. The process must block it, and read it from a descriptor.
     package let signal: Int32
-    /// False once the kernel has turned out to have no F_NOTIFY.
+    /// Whether the kernel supports F_NOTIFY. True until an attempt shows otherwise.
     package private(set) var isSupported: Bool = true
     private var directories: [Int32] = []
 
     package init(signal: Int32) { self.signal = signal }
 
-    /// Whether the kernel sent this signal for a directory, and no process sent it by kill(2).
+    /// Returns whether the received signal is a directory notification from the kernel, rather than one sent with kill(2).
     package func matches(_ received: mesh_signal) -> Bool { received.number == signal && received.code > 0 }
 
-    /// Adds a directory, unless it is missing or can't be read. Call this before looking at the directory's entries.
+    /// Starts watching a directory, unless it is missing or unreadable. Call this before reading the directory's entries.
     package mutating func watch(_ path: String, for events: Events) {
         let directory: Int32 = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         guard directory >= 0 else { return }

@@ -1,13 +1,13 @@
-// The temporary file that becomes another file's new content.
+// A temporary file (a draft) that is written and then renamed over another file.
 //
-// A writer locks its draft, so that other writers can tell it from a draft that a crash has left. They then use another name
-// instead of waiting, because the first writer may be a suspended command.
+// A writer locks its draft, so that other writers can distinguish it from one left by a crash. They then use another name instead
+// of waiting, because the first writer may be a suspended command.
 
 import Glibc
 
 struct DraftFile {
     let path: String
-    /// The draft belongs to this writer until the caller closes the descriptor.
+    /// The open, locked file. It belongs to this writer until the caller closes the descriptor.
     let descriptor: Int32
 
     /// Creates an empty file with this name, or with a numbered one if the name is in use.
@@ -16,7 +16,7 @@ struct DraftFile {
         while true {
             let path: String = number == 0 ? name : "\(name).\(number)\(FileBytes.draftSuffix)"
             number += 1
-            // A draft that a crash has left may have another mode or owner, so it isn't reused.
+            // Remove a temporary file left by a crash instead of reusing it, because it may have another mode or owner.
             let isBlocked: Bool = !DraftFile.removeIfAbandoned(path)
             let file: Int32 = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, mode)
             guard file >= 0 else {
@@ -31,7 +31,7 @@ struct DraftFile {
         }
     }
 
-    /// Returns false if the name has an abandoned file that can't be removed.
+    /// Removes the file at `path` unless another writer has locked it. Returns false if an abandoned file can't be removed.
     private static func removeIfAbandoned(_ path: String) -> Bool {
         let file: Int32 = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK | O_NOCTTY)
         defer { if file >= 0 { close(file) } }
@@ -41,7 +41,7 @@ struct DraftFile {
 
     /// Locks the file. Returns false if another writer has the lock, or has moved or removed the file meanwhile.
     private static func claim(_ file: Int32, at path: String) -> Bool {
-        // A file system without locks still works for a single writer.
+        // Treat errors other than a held lock as success, so that a single writer still works on a file system without locks.
         guard flock(file, LOCK_EX | LOCK_NB) == 0 else { return errno != EWOULDBLOCK }
         var (opened, named): (stat, stat) = (stat(), stat())
         guard lstat(path, &named) == 0 else { return errno != ENOENT }

@@ -1,6 +1,6 @@
-// Waits for the disk, so that a change outlasts a power failure. Failures are in errno.
+// Syncs files to disk, so that a change survives a power failure. Failures are reported in errno.
 //
-// A new name can reach the disk half a minute before its file's content. So a draft is synced first, and renamed then.
+// A new name can reach the disk half a minute before its file's content. So a temporary file is synced first, and renamed afterwards.
 
 import CLinuxShims
 import Glibc
@@ -12,14 +12,15 @@ package enum Durable {
     /// Syncs everything on this path's file system. For a tree, that is quicker than syncing each file.
     package static func syncDisk(of path: String) -> Bool { opening(path) { mesh_sync_disk($0) } }
 
-    /// Syncs the creation or removal of this name. A directory that is unreadable, or of a kind without syncs, passes.
+    /// Syncs the parent directory, to persist the creation or removal of `path`. Succeeds if that directory is unreadable or
+    /// doesn't support syncing.
     @discardableResult
     package static func syncName(_ path: String) -> Bool {
         let parent = path.utf8.lastIndex(of: UInt8(ascii: "/")).map { String(path[..<$0]) + "/" } ?? "."
         return sync(parent) || errno == EACCES || errno == EINVAL
     }
 
-    /// - Parameter draft: is synced already.
+    /// Renames the temporary file `draft`, which must already be synced, and syncs the new name to disk.
     package static func rename(_ draft: String, to location: String) -> Bool {
         Glibc.rename(draft, location) == 0 && syncName(location)
     }

@@ -1,15 +1,15 @@
-// Small files, written as a whole. Except for the kernel's settings, nothing is written through a link at the end of a path.
+// Writes small files as a whole. Except for kernel settings, a symbolic link in a path's last component is never followed.
 
 import Glibc
 
 extension FileBytes {
     package static let draftSuffix: String = ".new"
 
-    /// Makes a file that mustn't exist yet. A failure leaves no file behind.
+    /// Creates a file that mustn't exist yet. A failure leaves no file behind.
     ///
     /// - Parameters:
-    ///   - isDurable: waits until the content is on the disk.
-    ///   - prepare: gives the open, empty file another owner or mode; false with errno where that fails.
+    ///   - isDurable: whether to sync the content to disk.
+    ///   - prepare: sets the owner or mode of the open, empty file; returns false with errno set on failure.
     package static func create(
         _ path: String, with bytes: [UInt8], isDurable: Bool = true, mode: mode_t = 0o600,
         prepare: (Int32) -> Bool = { _ in true }
@@ -20,12 +20,12 @@ extension FileBytes {
         try fill(file, at: path, with: bytes, isDurable: isDurable, prepare: prepare)
     }
 
-    /// Makes or replaces a file in one step: a reader finds the old content or the new, whole. Of several writers at the same
-    /// time each succeeds, and the last one's content stays.
+    /// Creates or replaces a file atomically: a reader sees either the complete old content or the complete new content.
+    /// Concurrent writers all succeed, and the last one wins.
     ///
     /// - Parameters:
-    ///   - isDurable: the same holds after a power failure. False doesn't wait for the disk.
-    ///   - draft: the file's name until it is whole.
+    ///   - isDurable: whether to sync to disk, so that the guarantee also holds after a power failure.
+    ///   - draft: the name of the temporary file.
     package static func replace(
         _ path: String, with bytes: [UInt8], isDurable: Bool = true, mode: mode_t = 0o600,
         draft: String? = nil, prepare: (Int32) -> Bool = { _ in true }
@@ -56,7 +56,7 @@ extension FileBytes {
         }
     }
 
-    /// Makes a file, or empties and fills it. It keeps its inode, so a mount of it shows the new content.
+    /// Creates a file, or truncates and rewrites it. The file keeps its inode, so a bind mount of it shows the new content.
     package static func overwrite(_ path: String, with bytes: [UInt8], mode: mode_t = 0o600) throws(FileError)
     {
         let file: Int32 = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, mode)
@@ -65,7 +65,7 @@ extension FileBytes {
         guard write(bytes, to: file) else { throw FileError(path, call: "write") }
     }
 
-    /// Writes a setting of /proc or /sys, which takes its value in one write(2). False with errno where that fails.
+    /// Writes a setting in /proc or /sys, which requires its value in a single write(2). Returns false with errno set on failure.
     package static func set(_ path: String, to value: String) -> Bool {
         let file: Int32 = open(path, O_WRONLY | O_CLOEXEC)
         guard file >= 0 else { return false }
@@ -74,14 +74,15 @@ extension FileBytes {
         return Glibc.write(file, bytes, bytes.count) == bytes.count
     }
 
-    /// Removes a file; a missing one is fine.
+    /// Removes a file. A missing file isn't an error.
     package static func remove(_ path: String) throws(FileError) {
         guard unlink(path) == 0 || errno == ENOENT else { throw FileError(path, call: "unlink") }
     }
 
-    // MARK: On a full disk
+    // MARK: Writing to a full disk
 
-    /// As `replace`, without waiting for the disk. On a full one it writes over the old content, whose last block may have room.
+    /// Like `replace`, but without syncing. If that fails, as on a full disk, overwrites the file in place when the content fits
+    /// in its allocated blocks.
     package static func replaceOrReuse(_ path: String, with bytes: [UInt8]) -> Bool {
         if (try? replace(path, with: bytes, isDurable: false)) != nil { return true }
         let file: Int32 = open(path, O_WRONLY | O_CLOEXEC | O_NOFOLLOW)
@@ -92,7 +93,8 @@ extension FileBytes {
             && write(bytes, to: file) && ftruncate(file, off_t(bytes.count)) == 0
     }
 
-    /// As `replace`, and needs no room where the content is the same, or differs in one byte, as an order does after a stop.
+    /// Like `replace`, but needs no free disk space if the content is unchanged or differs in one byte, as a deployment order
+    /// does after a stop.
     package static func update(_ path: String, with bytes: [UInt8], isDurable: Bool) throws(FileError) {
         let former: [UInt8]? = read(path, limit: bytes.count, followsLink: false)
         guard former != bytes else { return }
@@ -103,7 +105,8 @@ extension FileBytes {
         try replace(path, with: bytes, isDurable: isDurable)
     }
 
-    /// Changes one byte where it lies, which takes no room. After a power failure it is the old byte or the new.
+    /// Overwrites one byte in place, which needs no free disk space. After a power failure, the file has either the old byte or
+    /// the new one.
     private static func change(_ path: String, at offset: Int, to byte: UInt8) -> Bool {
         let file: Int32 = open(path, O_WRONLY | O_CLOEXEC | O_NOFOLLOW)
         guard file >= 0 else { return false }

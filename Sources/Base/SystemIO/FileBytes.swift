@@ -1,9 +1,9 @@
-// Whole files and streams, read and written to their ends. Failures are in errno, and each shell puts them into its own words.
+// Reads and writes whole files and streams. Failures are reported in errno, and each caller words its own error message.
 
 import Glibc
 
 package enum FileBytes {
-    /// The whole file; nil where it can't be read, or is longer (EFBIG).
+    /// Returns the file's contents, or nil if it can't be read or is longer than `limit` (EFBIG).
     package static func read(_ path: String, limit: Int = 1 << 20, followsLink: Bool = true) -> [UInt8]? {
         let file = open(path, O_RDONLY | O_CLOEXEC | (followsLink ? 0 : O_NOFOLLOW))
         guard file >= 0 else { return nil }
@@ -14,12 +14,12 @@ package enum FileBytes {
         return nil
     }
 
-    /// A file of at most 1 MiB; nil also where it isn't UTF-8.
+    /// Returns the text of a file of at most 1 MiB, or nil if it can't be read or isn't UTF-8.
     package static func text(_ path: String) -> String? {
         read(path).flatMap { String(validating: $0, as: UTF8.self) }
     }
 
-    /// So many bytes, or all that there are.
+    /// Reads until `limit` bytes or the end of the input. Returns nil on an error.
     package static func read(_ descriptor: Int32, upTo limit: Int) -> [UInt8]? {
         var content: [UInt8] = []
         var chunk = [UInt8](repeating: 0, count: min(max(0, limit), 16_384))
@@ -33,7 +33,7 @@ package enum FileBytes {
         return content
     }
 
-    /// The names in a directory, sorted; empty where it can't be read.
+    /// Returns the sorted names of a directory's entries, or an empty array if it can't be read.
     package static func names(in path: String) -> [String] {
         guard let directory = opendir(path) else { return [] }
         defer { closedir(directory) }
@@ -47,7 +47,7 @@ package enum FileBytes {
         return names.sorted()
     }
 
-    /// False where not all of them could be written.
+    /// Writes all bytes. Returns false if not all of them could be written.
     package static func write(_ bytes: [UInt8], to descriptor: Int32) -> Bool {
         var rest = bytes[...]
         while !rest.isEmpty {

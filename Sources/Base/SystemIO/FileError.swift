@@ -1,13 +1,13 @@
 import Glibc
 
-/// A failure with a file: what was to be done, why it couldn't be, and what the user can do.
+/// A failed file operation: the path, the problem, and what the user can do about it.
 package struct FileError: Error, CustomStringConvertible {
     package let path: String
     package let problem: String
     package let fix: String
-    /// The system call that failed; nil where mesh itself refuses the file.
+    /// The system call that failed; nil if mesh itself rejected the file.
     package private(set) var call: String?
-    /// That call's errno, for callers that word the failure themselves.
+    /// The failed system call's errno, for callers that word their own error message.
     package private(set) var code: Int32 = EPERM
 
     package var description: String { "\(path): \(problem); \(fix)" }
@@ -18,7 +18,7 @@ package struct FileError: Error, CustomStringConvertible {
         self.fix = fix
     }
 
-    /// A system call on `path` that failed with the current errno.
+    /// Creates the error for a failed system call on `path`, by default with the current errno.
     package init(_ path: String, call: String, _ code: Int32 = errno) {
         let fix: String =
             switch code {

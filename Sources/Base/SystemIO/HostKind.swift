@@ -1,4 +1,4 @@
-// The kind of system that mesh runs on, as far as it changes the advice for a missing kernel feature.
+// The kind of system that mesh runs on, which selects the advice for a missing kernel feature.
 
 import Glibc
 
@@ -21,10 +21,10 @@ package enum HostKind: Equatable, Sendable {
     }
 
     /// - Parameters:
-    ///   - container: the name that systemd has recorded.
-    ///   - firstEnvironment: the variables of process 1, which only root can read.
+    ///   - container: the container type that systemd has recorded.
+    ///   - firstEnvironment: the environment variables of process 1, which only root can read.
     ///   - model: the board's name in the device tree.
-    ///   - hasEngineMark: whether there is a sign of a container engine.
+    ///   - hasEngineMark: whether there is a sign of a container engine, such as /.dockerenv.
     package init(container: String, firstEnvironment: [UInt8], model: String, hasEngineMark: Bool = false) {
         let variables: [ArraySlice<UInt8>] = firstEnvironment.split(separator: 0)
         if container.hasPrefix("lxc") || variables.contains(where: { $0.starts(with: "container=lxc".utf8) })
@@ -37,14 +37,15 @@ package enum HostKind: Equatable, Sendable {
         }
     }
 
-    /// The end of any advice for a launch that a container's settings prevent.
+    /// A suffix that suggests `--beside`, for advice about a launch that a container's settings prevent. Empty outside
+    /// application containers.
     package var alternative: String {
         self == .container
             ? "; or run mesh-launch --beside, which needs no such setting (see docs/guides/containers.md)"
             : ""
     }
 
-    /// For a system call that a container may not make.
+    /// The advice to show when a container forbids a required system call.
     package static var adviceForSeccomp: String {
         "use the seccomp profile /usr/share/doc/mesh/container/seccomp.json (docker: "
             + "--security-opt seccomp=FILE, Kubernetes: "
@@ -52,7 +53,7 @@ package enum HostKind: Equatable, Sendable {
             + container.alternative
     }
 
-    /// For a /proc that can't be mounted.
+    /// The advice to show when /proc can't be mounted.
     package var adviceForProcesses: String {
         self == .lxc
             ? "on the container's host, allow nesting (Proxmox: pct set ID --features nesting=1; Incus: security.nesting=true)"
@@ -61,7 +62,7 @@ package enum HostKind: Equatable, Sendable {
                 + HostKind.container.alternative
     }
 
-    /// For a missing /dev/net/tun.
+    /// The advice to show when /dev/net/tun is missing.
     package var adviceForTUN: String {
         guard self != .container else { return "pass the device to the container (--device /dev/net/tun)" }
         return self == .lxc
@@ -74,7 +75,7 @@ package enum HostKind: Equatable, Sendable {
         "as root\(self == .lxc || self == .container ? " on the container's host" : ""): modprobe \(name)"
     }
 
-    /// For a controller of control groups that not even root has.
+    /// Returns the advice to show when a cgroup controller is unavailable even to root.
     package func advice(forController name: String) -> String {
         switch self {
         case .lxc, .container: "enable it on the container's host, or limit the whole container"

@@ -1,9 +1,9 @@
-// Whether this host is so busy that a timeout says nothing about the other side.
+// Detects whether this host is so overloaded that it, rather than the peer, may be the cause of a timeout.
 
 import Glibc
 
 package enum HostLoad {
-    /// A sentence for the errors of timeouts; nil unless this host is overloaded.
+    /// A note about the overload, to include in timeout errors; nil unless this host is overloaded.
     package static var remark: String? {
         remark(
             loadAverage: FileBytes.text("/proc/loadavg") ?? "",
@@ -12,7 +12,7 @@ package enum HostLoad {
 
     /// - Parameter loadAverage: the content of /proc/loadavg.
     package static func remark(loadAverage: String, processors: Int) -> String? {
-        // The whole part of the first figure is exact enough.
+        // Parse only the integer part of the one-minute load average, which is precise enough.
         guard let load = Int(loadAverage.prefix { $0.isNumber }), processors > 0, load >= 3 * processors
         else {
             return nil
@@ -21,7 +21,7 @@ package enum HostLoad {
             "this host is overloaded (load \(load) on \(processors) processor\(processors == 1 ? "" : "s"))"
     }
 
-    /// Puts the remark, if there is one, before the advice of an error.
+    /// Returns an error's advice, prefixed with a note about the overload if this host is overloaded.
     package static func explaining(_ advice: String) -> String {
         remark.map { "\($0), which may be the cause; otherwise \(advice)" } ?? advice
     }

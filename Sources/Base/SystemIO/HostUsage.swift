@@ -1,16 +1,16 @@
-// The kernel's figures of this machine as a whole.
+// The kernel's resource usage statistics for the whole machine.
 
 import Glibc
 
 package struct HostUsage {
-    /// In bytes; both are 0 where the disk can't be asked.
+    /// The disk's free and total space in bytes; both are 0 if the disk can't be queried.
     package private(set) var diskFree: UInt64 = 0
     package private(set) var diskTotal: UInt64 = 0
-    /// The beginnings of /proc/meminfo and /proc/pressure/memory.
+    /// The first bytes of /proc/meminfo and /proc/pressure/memory.
     package let memory = HostUsage.text("/proc/meminfo")
     package let stalls = HostUsage.text("/proc/pressure/memory")
 
-    /// - Parameter directory: on the disk that counts.
+    /// - Parameter directory: a directory on the disk to measure.
     package init(diskOf directory: String) {
         var disk = statvfs()
         guard statvfs(directory, &disk) == 0 else { return }
@@ -20,7 +20,7 @@ package struct HostUsage {
 
     package static var processors: Int { max(1, sysconf(Int32(_SC_NPROCESSORS_ONLN))) }
 
-    /// The average of the last minute.
+    /// The one-minute load average.
     package static var load: Double { Double(text("/proc/loadavg").prefix { $0 != " " }) ?? 0 }
 
     package static var machineName: String {

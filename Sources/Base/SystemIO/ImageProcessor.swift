@@ -1,6 +1,6 @@
 import Glibc
 
-/// Processors by the names that images have for them.
+/// CPU architectures, by the names that container images use for them.
 package enum ImageProcessor {
     package static let own: String = {
         var name = utsname()
@@ -13,7 +13,7 @@ package enum ImageProcessor {
             ?? machine
     }()
 
-    /// Whether programs of this architecture can run here: natively, or by an emulator that the kernel knows.
+    /// Returns whether programs of this architecture can run here, natively or through an emulator that is registered with the kernel.
     package static func runs(_ architecture: String) -> Bool {
         let machines = ["amd64": "x86_64", "arm64": "aarch64", "386": "i386"]
         return architecture.isEmpty || architecture == own || own == "amd64" && architecture == "386"

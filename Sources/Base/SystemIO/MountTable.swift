@@ -1,9 +1,9 @@
 /// The mounts of this process's namespace, from `/proc/self/mountinfo`.
 package enum MountTable {
     package struct Entry: Equatable, Sendable {
-        /// A file system that is mounted again usually gets another id.
+        /// The mount id. A file system that is mounted again usually gets a different id.
         package let id: String
-        /// `MAJOR:MINOR`.
+        /// The device number, as `MAJOR:MINOR`.
         package let device: String
         /// The directory of the file system that appears at the mount point.
         package let root: String
@@ -17,10 +17,10 @@ package enum MountTable {
         parse(FileBytes.read("/proc/self/mountinfo", limit: 64 << 20) ?? [])
     }
 
-    /// Skips lines that aren't of the form `36 35 98:0 /root /point rw shared:1 - ext4 /dev/sda rw`.
+    /// Parses a mountinfo table, skipping lines that aren't of the form `36 35 98:0 /root /point rw shared:1 - ext4 /dev/sda rw`.
     package static func parse(_ table: [UInt8]) -> [Entry] {
         table.split(separator: 10).compactMap { line in
-            // A mount's source may be empty.
+            // Keep empty fields, because a mount's source may be empty.
             let fields: [ArraySlice<UInt8>] = line.split(separator: 32, omittingEmptySubsequences: false)
             guard let end = fields.firstIndex(of: [UInt8(ascii: "-")]), end > 4, fields.count > end + 3 else {
                 return nil
@@ -32,7 +32,7 @@ package enum MountTable {
         }
     }
 
-    /// Returns the mount points at and below a path without links, each without that path.
+    /// Returns the mount points at and below `path`, with that prefix removed. `path` must not contain symbolic links.
     package static func points(within path: String) -> [String] {
         let prefix: String = path.hasSuffix("/") ? path : path + "/"
         return Set(current().map(\.point).filter { $0 == path || $0.hasPrefix(prefix) }).sorted().map {

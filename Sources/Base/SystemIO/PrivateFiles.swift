@@ -1,12 +1,12 @@
-// Files and directories that nobody but their user may write. Others are refused by name, with a remedy, and are never
-// repaired or replaced in silence.
+// Files and directories that only their owner may write. Any other is rejected with an error that names it and gives a remedy; it
+// is never silently repaired or replaced.
 
 import Glibc
 
 extension FileBytes {
-    /// The whole file, or nil where there is none.
+    /// Reads a file that only this user may write. Returns nil if it doesn't exist.
     ///
-    /// - Parameter isSecret: refuses a file that others could read.
+    /// - Parameter isSecret: whether to also reject a file that other users can read.
     package static func readPrivate(
         _ path: String, limit: Int, isSecret: Bool = false
     ) throws(FileError) -> [UInt8]? {
@@ -32,7 +32,8 @@ extension FileBytes {
 }
 
 extension Directory {
-    /// Makes a directory and the missing ones above it, all with `mode`, and checks that it is this user's alone.
+    /// Creates a directory and its missing parents, all with `mode`, and checks that this user owns it and no other user can
+    /// write to it.
     package static func makePrivate(_ path: String, mode: mode_t = 0o700) throws(FileError) {
         try make(path, mode: mode, parentMode: mode)
         var status = stat()
@@ -40,7 +41,7 @@ extension Directory {
         try checkPrivate(path, status, kind: S_IFDIR, isSecret: false)
     }
 
-    /// Whether a directory exists, is no link, belongs to the user, and is nobody else's to write.
+    /// Returns whether `path` is a directory (not a symbolic link) that belongs to `owner` and that no other user can write to.
     package static func isPrivate(_ path: String, owner: uid_t = geteuid()) -> Bool {
         var status = stat()
         return lstat(path, &status) == 0 && status.st_mode & S_IFMT == S_IFDIR && status.st_uid == owner

@@ -1,11 +1,11 @@
-// The resource usage of a workload's processes, from /proc: all below its launch, except its sidecar.
+// The resource usage of a workload, read from /proc: all descendants of its mesh-launch process, except its sidecar.
 
 import Glibc
 
 package struct ProcessUsage: Hashable {
-    /// Processor time in ticks of the kernel's clock, since the first process began.
+    /// The total processor time in kernel clock ticks, since the first process started.
     package var ticks: UInt64 = 0
-    /// In bytes, without what they share with files.
+    /// The memory use in bytes, excluding file-backed pages.
     package var memory: UInt64 = 0
 
     package static let ticksPerSecond = UInt64(max(1, sysconf(Int32(_SC_CLK_TCK))))
@@ -15,9 +15,10 @@ package struct ProcessUsage: Hashable {
         self.memory = memory
     }
 
-    /// The usage below a mesh-launch.
+    /// Measures the descendants of a mesh-launch process.
     ///
-    /// - Parameter isExact: pages that its processes share count once, as they do for a limit. The kernel walks all pages for that.
+    /// - Parameter isExact: whether to count pages that the processes share only once, as a memory limit does. That makes the
+    ///   kernel walk all pages.
     package init(below launch: pid_t, isExact: Bool = false) {
         for child in ProcessUsage.children(of: launch)
         where !ProcessUsage.text("/proc/\(child)/comm").hasPrefix("mesh-sidecar") {
@@ -28,7 +29,7 @@ package struct ProcessUsage: Hashable {
     private mutating func add(_ process: pid_t, depth: Int, isExact: Bool) {
         ticks += ProcessUsage.ticks(ofStatus: FileBytes.read("/proc/\(process)/stat", limit: 4096) ?? [])
         memory += (isExact ? ProcessUsage.share(of: process) : nil) ?? ProcessUsage.resident(of: process)
-        // Processes come and go meanwhile, and a number that is another's by now must not lead in a circle.
+        // Limit the depth, because process ids may be reused during the walk and could form a cycle.
         guard depth < 64 else { return }
         for child in ProcessUsage.children(of: process) { add(child, depth: depth + 1, isExact: isExact) }
     }
@@ -38,7 +39,7 @@ package struct ProcessUsage: Hashable {
         return pages.count > 2 ? (pages[1] - min(pages[1], pages[2])) * UInt64(getpagesize()) : 0
     }
 
-    /// Nil where the kernel doesn't tell this user.
+    /// Returns the process's proportional share (PSS) of anonymous and shared memory in bytes, or nil if this user can't read it.
     private static func share(of process: pid_t) -> UInt64? {
         let lines = text("/proc/\(process)/smaps_rollup").split(separator: "\n")
             .filter { $0.hasPrefix("Pss_Anon:") || $0.hasPrefix("Pss_Shmem:") }
@@ -46,15 +47,15 @@ package struct ProcessUsage: Hashable {
         return amounts.isEmpty ? nil : amounts.reduce(0, +) << 10
     }
 
-    /// Includes the ticks of the process's ended children.
+    /// Parses the processor time from the contents of /proc/PID/stat, including that of the process's exited children.
     package static func ticks(ofStatus status: [UInt8]) -> UInt64 {
-        // The name may hold anything, brackets too.
+        // Search from the end, because the process name may itself contain parentheses.
         guard let end = status.lastIndex(of: UInt8(ascii: ")")) else { return 0 }
         let fields = String(decoding: status[(end + 1)...], as: UTF8.self).split(separator: " ")
         return fields.count > 14 ? fields[11...14].compactMap { UInt64($0) }.reduce(0, +) : 0
     }
 
-    /// The number of a process's children that have ended, and wait to be reaped.
+    /// Returns the number of a process's children that have exited and not been reaped yet.
     package static func zombies(below process: pid_t) -> Int {
         children(of: process).count { child in
             text("/proc/\(child)/stat").split(separator: ")").last?.hasPrefix(" Z") == true

@@ -1,15 +1,16 @@
-// AppArmor and SELinux: the label of a process, and which label mesh's processes take.
+// AppArmor and SELinux support: reads a process's security label, and sets the labels of mesh's processes.
 
 import Glibc
 
 package enum SecurityModule {
-    /// The profile of Deploy/apparmor/mesh-image. It allows everything, and keeps the host's profiles from attaching by path.
+    /// The name of the AppArmor profile in Deploy/apparmor/mesh-image. It allows everything, and prevents the host's profiles
+    /// from attaching by path.
     package static let imageProfile: String = "mesh-image"
 
     /// An AppArmor label, such as `unbound (enforce)`.
     package struct Label: Equatable, Sendable {
         package let profile: String
-        /// Empty for a process without a profile.
+        /// The profile's mode, such as `enforce`; empty for a process without a profile.
         package let mode: String
 
         package init(_ text: String) {
@@ -24,31 +25,31 @@ package enum SecurityModule {
         package var canDeny: Bool { ["enforce", "kill", "mixed"].contains(mode) && profile != imageProfile }
     }
 
-    /// Nil if AppArmor isn't active.
+    /// Returns the AppArmor label of a process (by default this one), or nil if AppArmor isn't active.
     package static func label(of process: pid_t? = nil) -> Label? {
         FileBytes.text("/proc/\(process.map(String.init) ?? "self")/attr/apparmor/current").map(Label.init)
     }
 
-    /// Leaves a profile that only grants user namespaces, as mesh's own does. Confined daemons accept signals from
-    /// unconfined processes only, and this label would be inherited.
+    /// Switches to unconfined from an AppArmor profile that only grants user namespaces, as mesh's own does. Children would
+    /// otherwise inherit the label, and confined daemons accept signals only from unconfined processes.
     package static func leaveGrantingProfile() {
         if label()?.mode == "unconfined" { _ = change(to: "unconfined") }
     }
 
-    /// For a process that is about to execute a program of an image. Does nothing if the profile isn't loaded.
+    /// Enters the AppArmor profile for images, before executing a program from an image. Does nothing if the profile isn't loaded.
     package static func enterImageProfile() {
-        // A profile that an administrator has put around mesh stays in force.
+        // Stay in a confining profile, which an administrator has applied to mesh.
         guard let current = label(), current.mode.isEmpty || current.mode == "unconfined" else { return }
         _ = change(to: imageProfile)
     }
 
-    /// Whether programs of images get their profile; nil if AppArmor isn't active.
+    /// Whether the AppArmor profile for programs from images can be entered; nil if AppArmor isn't active.
     package static var hasImageProfile: Bool? {
         guard label() != nil else { return nil }
         return FileBytes.set(attribute, to: "permprofile \(imageProfile)")
     }
 
-    /// Names the module that may have caused a permission error; nil if none confines that process.
+    /// Returns a hint about the security module that may have caused a permission error, or nil if none confines the process.
     package static func suspect(confining process: pid_t? = nil) -> String? {
         let log = "denials are in the kernel's log (journalctl -k)"
         if let label = label(of: process) {

@@ -1,7 +1,7 @@
 import Glibc
 
 package enum SharedDirectory {
-    /// Whether `path` leads to the directory `shared`, and another user than root owns that.
+    /// Returns whether `path` resolves to the directory `shared`, and that directory is owned by a user other than root.
     package static func isReached(_ shared: String, by path: String) -> Bool {
         var own = stat()
         var found = stat()

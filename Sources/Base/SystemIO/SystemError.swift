@@ -1,10 +1,10 @@
 import Glibc
 
-/// A system call that failed: `bind(198.18.3.7:80): Address already in use`.
+/// A failed system call, described as in `bind(198.18.3.7:80): Address already in use`.
 package struct SystemError: Error, Hashable, Sendable, CustomStringConvertible {
-    /// The call, with the value that it was about.
+    /// A description of the failed call, with its relevant argument.
     package let stage: String
-    /// errno.
+    /// The call's errno.
     package let code: Int32
 
     package init(_ stage: String, code: Int32 = errno) {

@@ -8,7 +8,7 @@ package struct TerminalPair {
     private static let setLock: UInt = 0x4004_5431
     private static let getNumber: UInt = 0x8004_5430
 
-    /// Nil with errno if no terminal can be opened.
+    /// Opens a pseudo-terminal. Returns nil with errno set on failure.
     package init?() {
         // These steps are those of posix_openpt(3), unlockpt(3) and ptsname(3), which Swift's Glibc leaves out.
         master = open("/dev/ptmx", O_RDWR | O_NOCTTY | O_CLOEXEC | O_NONBLOCK)

@@ -1,17 +1,18 @@
-// Removes trees that a workload or an image may have shaped: with links, with names that are no text, and of any depth.
+// Removes directory trees that a workload or an image may have crafted, with symbolic links, names that aren't valid text, and
+// any depth.
 
 import Glibc
 
-/// Removes a file, a link, or a directory with everything in it. It follows no link at the end of the path or below, and enters
-/// nothing that is mounted below. After a failure it removes the rest, and then throws the first one.
+/// Removes a file, a link, or a directory with everything in it. Never follows a symbolic link at the end of the path or below
+/// it, and never descends into mounts. After a failure it removes the rest, and then throws the first error.
 ///
-/// - Returns: false where nothing had that name.
+/// - Returns: false if the path didn't exist.
 @discardableResult
 package func removeTree(_ path: String) throws(FileError) -> Bool {
     guard let name = path.utf8.split(separator: UInt8(ascii: "/")).last, !name.elementsEqual(".".utf8),
         !name.elementsEqual("..".utf8)
     else { throw FileError(path, call: "rmdir", EINVAL) }
-    // With a slash at its end, the kernel would follow a link.
+    // Strip trailing slashes, because they would make the kernel follow a symbolic link.
     let top = String(decoding: path.utf8[..<name.endIndex], as: UTF8.self)
     if unlink(top) == 0 { return true }
     let code: Int32 = errno
@@ -26,11 +27,12 @@ package func removeTree(_ path: String) throws(FileError) -> Bool {
     return true
 }
 
-/// Walks by descriptors, so a directory that is swapped for a link meanwhile leads nowhere else. Only one stays open.
+/// Empties a directory tree. It walks by descriptors, so that replacing a directory with a symbolic link can't redirect it, and
+/// keeps only one directory open.
 private struct TreeRemoval {
     static let flags: Int32 = O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC
 
-    /// A directory above the current one. Names end with a zero byte.
+    /// The saved state of an ancestor of the current directory. Names are NUL-terminated.
     struct Level {
         let status: stat
         let entered: [CChar]
@@ -58,12 +60,12 @@ private struct TreeRemoval {
         if let firstFailure { throw firstFailure }
     }
 
-    /// - Returns: whether the name is a directory with content, which is now the current one.
+    /// Removes an entry, or descends into it if it is a non-empty directory. Returns whether it descended.
     private mutating func removeOrEnter(_ name: [CChar], remaining: ArraySlice<[CChar]>) -> Bool {
         if unlinkat(current, name, 0) == 0 { return false }
         if errno == EISDIR || errno == EPERM, unlinkat(current, name, AT_REMOVEDIR) == 0 { return false }
         if errno == ENOTDIR { errno = EPERM }
-        // A mount point answers EBUSY.
+        // Descend only into non-empty directories. A mount point fails with EBUSY, so it is never entered.
         let hasContent: Bool = errno == ENOTEMPTY || errno == EEXIST
         var status = stat()
         guard hasContent, fstat(current, &status) == 0, move(to: name) else {
@@ -109,7 +111,7 @@ private struct TreeRemoval {
         return names
     }
 
-    /// A name that another process has removed meanwhile is no failure.
+    /// Records the first failure. ENOENT is ignored, because another process may have removed the entry.
     private mutating func noteFailure(_ call: String, _ name: [CChar]) {
         let code: Int32 = errno
         guard code != ENOENT, firstFailure == nil else { return }

@@ -1,7 +1,7 @@
-// Which Unix users may run which workloads, on a host whose node serves all of them.
+// The rules for which Unix users may run which workloads, on a host whose node serves all users.
 //
-// Without a line a user may run workloads in the namespace that is called as the user is: inside one user names are no
-// boundary, and between users nobody gets another's. The file /etc/mesh/users grants more:
+// By default, a user may run workloads in the namespace that has the user's name. Workload names aren't a security boundary
+// within one user, but no user can take another's names. The file /etc/mesh/users grants more:
 //
 //     # USER    WORKLOADS…
 //     ann       shop/web shop/cart
@@ -12,18 +12,18 @@ import Primitives
 
 package struct UserNames: Equatable, Sendable {
     private struct Line: Equatable, Sendable {
-        /// A name, a number, or `*` for everybody.
+        /// A user name, a numeric user id, or `*` for all users.
         var user: String
         var patterns: [IdentityPattern]
     }
 
     private var lines: [Line] = []
-    /// The host's accounts, by their number.
+    /// The names of the host's user accounts, by user id.
     private var accounts: [UInt32: String]
 
     package init(accounts: [UInt32: String] = [:]) { self.accounts = accounts }
 
-    /// - Parameter text: the file's content.
+    /// - Parameter text: the contents of /etc/mesh/users.
     package init(parsing text: String, accounts: [UInt32: String]) throws(UserNamesError) {
         self.accounts = accounts
         // Accepts any line ending, a byte order mark, and commas or a colon between the words.
@@ -51,7 +51,7 @@ package struct UserNames: Equatable, Sendable {
 
     package func permits(_ workload: WorkloadName, userID: UInt32) -> Bool {
         let name = accounts[userID]
-        // `default` is the namespace of workloads that name none.
+        // A user may use the namespace of the same name, except `default`, which is the namespace of workloads that specify none.
         if let name, name == workload.namespace, name != "default" { return true }
         return lines.contains { line in
             (line.user == "*" || line.user == "\(userID)" || line.user == name)
@@ -59,7 +59,7 @@ package struct UserNames: Equatable, Sendable {
         }
     }
 
-    /// Why a user may not run as a workload, and what to do about it.
+    /// Returns the message that explains why a user may not run as a workload, and how to fix that.
     package func refusal(of workload: WorkloadName, userID: UInt32) -> String {
         let name = accounts[userID]
         let own = name.map {
@@ -74,7 +74,7 @@ package struct UserNames: Equatable, Sendable {
 }
 
 package struct UserNamesError: Error, Equatable, CustomStringConvertible {
-    /// Counted from 1.
+    /// The number of the invalid line, starting from 1.
     package let line: Int
     package let text: String
 

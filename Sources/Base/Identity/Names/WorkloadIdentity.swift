@@ -1,4 +1,4 @@
-// Identities of workloads, and the patterns by which a config names others.
+// Workload identities, and the patterns with which a config refers to other workloads.
 
 import Primitives
 
@@ -7,8 +7,8 @@ package struct WorkloadName: Hashable, Sendable, Comparable, CustomStringConvert
     package let namespace: String
     package let name: String
 
-    /// Refuses what isn't a lower-case DNS label (RFC 1123), and the reserved name `state` and
-    /// namespaces that begin with `v--`, which DNS names of the mesh use for other things.
+    /// Throws unless both parts are lower-case DNS labels (RFC 1123). Also rejects the name `state` and namespaces that begin
+    /// with `v--`, which are reserved in the mesh's DNS names.
     package init(namespace: String, name: String) throws(IdentityError) {
         guard WorkloadName.isLabel(namespace) else { throw .invalidLabel(namespace) }
         guard WorkloadName.isLabel(name) else { throw .invalidLabel(name) }
@@ -24,7 +24,7 @@ package struct WorkloadName: Hashable, Sendable, Comparable, CustomStringConvert
         (left.namespace, left.name) < (right.namespace, right.name)
     }
 
-    /// 1 to 63 of a–z, 0–9 and `-`, neither first nor last a `-`.
+    /// Returns whether `text` is a DNS label: 1 to 63 characters from a–z, 0–9 and `-`, that neither begins nor ends with `-`.
     package static func isLabel(_ text: String) -> Bool {
         let bytes = Array(text.utf8)
         guard (1...Limits.nameBytesMaximum).contains(bytes.count),
@@ -45,7 +45,7 @@ package enum IdentityError: Error, Equatable, Sendable {
     case invalidSPIFFE(String)
 }
 
-/// `spiffe://<trust domain>/ns/<namespace>/w/<workload>`, or a node's `spiffe://<trust domain>/host/<host>`.
+/// A workload's identity, `spiffe://<trust domain>/ns/<namespace>/w/<workload>`, or a node's, `spiffe://<trust domain>/host/<host>`.
 package struct SPIFFEIdentity: Hashable, Sendable, CustomStringConvertible {
     package enum Subject: Hashable, Sendable {
         case workload(WorkloadName)
@@ -91,7 +91,7 @@ package struct SPIFFEIdentity: Hashable, Sendable, CustomStringConvertible {
 }
 
 package enum TrustDomain {
-    /// 1 to 255 bytes of labels joined by dots.
+    /// Returns whether `text` is a valid trust domain name: 1 to 255 bytes of DNS labels joined by dots.
     package static func isName(_ text: String) -> Bool {
         text.utf8.count <= 255
             && text.split(separator: ".", omittingEmptySubsequences: false)
@@ -99,11 +99,11 @@ package enum TrustDomain {
     }
 }
 
-/// The hash of a trust domain's first trust bundle: 32 bytes, and what the wire carries.
+/// A trust domain's id on the wire: the 32-byte hash of its first trust bundle.
 package struct TrustDomainID: Hashable, Sendable, CustomStringConvertible {
     package let bytes: [UInt8]
 
-    /// Nil unless `bytes` are 32.
+    /// Returns nil unless there are exactly 32 bytes.
     package init?(_ bytes: [UInt8]) {
         guard bytes.count == 32 else { return nil }
         self.bytes = bytes
@@ -114,7 +114,7 @@ package struct TrustDomainID: Hashable, Sendable, CustomStringConvertible {
 
 /// A pattern of workload names in a config: `name`, `namespace/name`, `*`, `namespace/*`, `*/*`.
 ///
-/// A `*` stands for one whole part. A leading `trust-domain/` must be one's own.
+/// A `*` matches one whole part. A leading `trust-domain/` must name the local trust domain.
 package struct IdentityPattern: Hashable, Sendable, CustomStringConvertible {
     package enum Part: Hashable, Sendable {
         case exactly(String)
@@ -129,12 +129,12 @@ package struct IdentityPattern: Hashable, Sendable, CustomStringConvertible {
         self.name = name
     }
 
-    /// The workloads that mesh itself runs on each host.
+    /// The pattern that matches the system workloads that mesh itself runs on each host.
     package static let meshOwn = IdentityPattern(namespace: .exactly("mesh"), name: .any)
 
     /// - Parameters:
-    ///   - namespace: one's own, for a pattern that names none.
-    ///   - trustDomain: one's own, where it is known; a pattern that names another is an error.
+    ///   - namespace: the namespace to use if the pattern doesn't specify one.
+    ///   - trustDomain: the local trust domain, if known. A pattern that names a different domain is an error.
     package init(parsing text: String, namespace own: String, trustDomain: String?) throws(IdentityError) {
         var parts = text.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
         if parts.count == 3 {

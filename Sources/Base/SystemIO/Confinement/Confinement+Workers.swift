@@ -1,13 +1,14 @@
-// The confinement of the small processes inside `mesh` and `mesh-runner` that parse others' bytes.
+// The sandboxes of the small worker processes of `mesh` and `mesh-runner` that parse untrusted input.
 
 import CLinuxShims
 import Glibc
 
 extension Confinement {
-    /// For a process that only computes, and uses the sockets that it already has.
+    /// The system calls allowed for a process that only computes and uses sockets that it already has.
     package static let parserCalls: [SystemCall] = SystemCalls.singleThread + SystemCalls.openSockets
 
-    /// For `mesh volume-files`: files of any owner, but no new socket, program or mount.
+    /// The system calls allowed for `mesh volume-files`, which may access files of any owner, but not create sockets, run
+    /// programs or mount.
     package static let volumeFilesCalls: [SystemCall] =
         SystemCalls.runtime + SystemCalls.openSockets + SystemCalls.files + SystemCalls.volumeTrees
 
@@ -20,7 +21,7 @@ extension Confinement {
         enter(keeping: fileCapabilities, volumeFilesCalls)
     }
 
-    /// Reports the steps that failed, for a process whose log is its standard error.
+    /// Writes the confinement steps that failed to standard error, for a process that logs there.
     package static func log(_ failures: [SystemError]) {
         for failure in failures {
             let line: String = "mesh: this process isn't fully confined: \(failure); see mesh check\n"

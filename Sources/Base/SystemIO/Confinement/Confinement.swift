@@ -1,23 +1,25 @@
-// Giving up what a process won't need again, once it is set up and before it hears from anybody.
+// Drops the privileges that a process no longer needs, after its setup and before it reads any untrusted input.
 //
 // Theory of operation
 //
-//   `enter` is called while the process has one thread; those that it starts later inherit everything. In
-//   this order: no core file and no tracer of the same user; no capability but those named; no new
-//   privileges by an exec; and at last the list of system calls, without which what follows can't be
-//   undone. A call that isn't on the list fails with EPERM, and the kernel logs it. One that no honest code
-//   of ours makes, and an attacker needs (`docs/reference/system-calls.md`), ends the process.
+//   `enter` is called while the process has one thread; threads that it starts later inherit everything. The steps are, in order:
+//   disable core dumps and tracing by the same user; drop all capabilities but the named ones; forbid gaining privileges through
+//   exec; and finally install the system call allowlist, which lacks the calls that could undo these steps. A call that isn't on
+//   the list fails with EPERM, and the kernel logs it. A call that mesh never makes but an attacker needs
+//   (`docs/reference/system-calls.md`) kills the process.
 //
-//   What a kernel doesn't have is left out and reported, never silently: mesh runs, less well confined.
+//   A step that the kernel doesn't support is skipped and reported, never silently: mesh then runs with weaker confinement.
 
 import CLinuxShims
 import Glibc
 
 package enum Confinement {
+    /// Confines this process.
+    ///
     /// - Parameters:
-    ///   - capabilities: those to be kept, as bits of 1 << CAP_….
-    ///   - calls: all that the process and its children will make.
-    /// - Returns: the steps that failed, for the log.
+    ///   - capabilities: the capabilities to keep, as a mask of 1 << CAP_… bits.
+    ///   - calls: all system calls that the process and its children will make.
+    /// - Returns: the steps that failed, for logging.
     package static func enter(keeping capabilities: UInt64, _ calls: [SystemCall]) -> [SystemError] {
         var failures: [SystemError] = []
         func attempt(_ stage: String, _ result: Int32) {

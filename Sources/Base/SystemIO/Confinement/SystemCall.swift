@@ -1,34 +1,34 @@
-// A system call that a process may make, and why. Each table of them stands beside the code that needs them; docs/reference/system-calls.md
-// lists them all, and a test keeps it so.
+// A system call that a process may make, with the reason. Each table of calls is defined next to the code that needs them.
+// docs/reference/system-calls.md lists them all, and a test keeps it up to date.
 //
-// A call that is missing fails with EPERM, and the kernel logs it: `dmesg` says `type=1326 … syscall=N`, and
-// `comm` is the thread's name. Its row belongs in the table beside the code that makes it, in one of
-// `SystemCalls+….swift` or in a new one that `Confinement` of the process adds up, with no more arguments
-// than that code uses. Then run DocumentTests with MESH_WRITE_TABLES=1.
+// An unlisted call fails with EPERM, and the kernel logs it: `dmesg` shows `type=1326 … syscall=N`, and `comm` is the thread's
+// name. To allow a call, add a row to the table next to the code that makes it, either in one of `SystemCalls+….swift` or in a
+// new table that the process's `Confinement` includes. Allow only the arguments that the code uses. Then run DocumentTests with
+// MESH_WRITE_TABLES=1.
 
 import CLinuxShims
 import Glibc
 
 package struct SystemCall: Sendable {
-    /// A condition on an argument. Only its lower 32 bits are looked at.
+    /// A condition on a system call argument. Only the argument's lower 32 bits are compared.
     package struct Argument: Sendable {
         let index: Int32
-        /// The bits that are compared, and what they must be.
+        /// The mask of the bits to compare, and the value that they must have.
         let mask: UInt32
         let value: UInt32
 
         package static func `is`(_ index: Int32, _ value: Int32) -> Argument {
             Argument(index: index, mask: .max, value: UInt32(bitPattern: value))
         }
-        /// Has all of the bits.
+        /// Requires the argument at `index` to have all of `bits` set.
         package static func has(_ index: Int32, _ bits: Int32) -> Argument {
             Argument(index: index, mask: UInt32(bitPattern: bits), value: UInt32(bitPattern: bits))
         }
-        /// Has none of the bits.
+        /// Requires the argument at `index` to have none of `bits` set.
         package static func lacks(_ index: Int32, _ bits: Int32) -> Argument {
             Argument(index: index, mask: UInt32(bitPattern: bits), value: 0)
         }
-        /// A socket's type, whatever its flags.
+        /// Requires the given socket type, ignoring the SOCK_CLOEXEC and SOCK_NONBLOCK flags.
         package static func type(_ type: __socket_type) -> Argument {
             let flags = SOCK_CLOEXEC.rawValue | SOCK_NONBLOCK.rawValue
             return Argument(index: 1, mask: ~flags, value: type.rawValue)
@@ -38,13 +38,13 @@ package struct SystemCall: Sendable {
     package let name: StaticString
     let number: Int32
     let arguments: [Argument]
-    /// The allowed arguments, in words.
+    /// A human-readable description of the allowed arguments.
     package let extent: StaticString?
     package let reason: StaticString
 
     /// - Parameters:
-    ///   - arguments: at most three; all of them must hold. Several entries of one call add up.
-    ///   - extent: the arguments in words.
+    ///   - arguments: at most three conditions, all of which must hold. Several entries for one call are alternatives.
+    ///   - extent: a human-readable description of the conditions.
     package init(
         _ name: StaticString, _ number: Int32, _ arguments: Argument..., only extent: StaticString? = nil,
         because reason: StaticString
@@ -71,5 +71,5 @@ package struct SystemCall: Sendable {
     }
 }
 
-/// The tables.
+/// The namespace for the tables of allowed system calls.
 package enum SystemCalls {}

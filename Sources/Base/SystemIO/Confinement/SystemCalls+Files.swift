@@ -1,4 +1,5 @@
-// Own files and directories: logs, records, addresses, sockets' names; and those of the host's resolver.
+// The system calls for a process's own files and directories (logs, records, addresses and socket paths), and for the files of
+// the host's resolver.
 
 import CLinuxShims
 import Glibc
@@ -35,7 +36,7 @@ extension SystemCalls {
             SystemCall("dup3", SYS_dup3, because: "log rotation"),
         ] + oldFiles
 
-    // Calls that libc still makes where the kernel has them.
+    // The legacy calls that libc still uses on architectures that have them.
     #if arch(x86_64)
         private static let oldFiles: [SystemCall] = [
             SystemCall("open", SYS_open, because: "the resolver's modules"),

@@ -1,13 +1,13 @@
-// The system calls that libc and Swift's runtime need in every process of ours, whatever it does.
+// The system calls that libc and the Swift runtime need in every mesh process.
 
 import CLinuxShims
 import Glibc
 
 extension SystemCalls {
     package static let runtime = bareRuntime + keysAndLibraries
-    /// For a process that has no keys and loads no code.
+    /// The runtime's system calls for a process that has no secret keys and loads no libraries.
     package static let bareRuntime = memory + threads + signals + time + itself
-    /// For a process that starts no thread either.
+    /// The runtime's system calls for a process that has no secret keys, loads no libraries and starts no threads.
     static let singleThread: [SystemCall] =
         memory + signals + time + [
             SystemCall("futex", SYS_futex, because: "locks"),
@@ -39,10 +39,10 @@ extension SystemCalls {
         SystemCall("getrandom", SYS_getrandom, because: "keys, hash seeds"),
     ]
 
-    /// CLONE_THREAD | CLONE_VM, without which clone(2) would make a process.
+    /// CLONE_THREAD | CLONE_VM, without which clone(2) would create a process.
     private static let threadFlags: Int32 = 0x0001_0000 | 0x0000_0100
 
-    /// CLONE_NEW… of every kind.
+    /// All CLONE_NEW… flags, which create namespaces.
     private static let namespaceFlags: Int32 = 0x7E02_0000
 
     private static let threads: [SystemCall] = [
@@ -72,7 +72,7 @@ extension SystemCalls {
         SystemCall("restart_syscall", SYS_restart_syscall, because: "resuming a wait after a stop signal"),
     ]
 
-    /// The vDSO serves clocks mostly.
+    /// The system calls for clocks and sleeping. The vDSO handles most clock reads without a system call.
     private static let time: [SystemCall] = [
         SystemCall("clock_gettime", SYS_clock_gettime, because: "clocks"),
         SystemCall("clock_getres", SYS_clock_getres, because: "clocks"),

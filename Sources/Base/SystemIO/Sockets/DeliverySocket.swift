@@ -3,13 +3,14 @@ import Primitives
 
 /// A UDP socket that delivers datagrams to a program on this host, and reports when nothing listens there.
 ///
-/// The socket isn't connected, because a program that listens on all addresses may answer from another one than it was sent to.
+/// The socket isn't connected, because a program that listens on all addresses may reply from a different address than the
+/// datagram was sent to.
 package struct DeliverySocket {
     package let descriptor: Int32
 
-    /// Asks the kernel to report refusals, which it otherwise does only for connected sockets.
+    /// Enables reporting of ECONNREFUSED, which the kernel otherwise reports only for connected sockets.
     ///
-    /// - Parameter descriptor: bound and non-blocking. It is closed if this fails.
+    /// - Parameter descriptor: a bound, non-blocking socket. It is closed if this initializer fails.
     package init?(_ descriptor: Int32, isIPv6: Bool) {
         guard Socket.set(isIPv6 ? .ipv6ReceiveErrors : .receiveErrors, on: descriptor) else {
             let code: Int32 = errno
@@ -20,9 +21,9 @@ package struct DeliverySocket {
         self.descriptor = descriptor
     }
 
-    /// A datagram that finds no room is lost, as on a network.
+    /// Sends a datagram, or drops it if the buffer is full, as a network would.
     ///
-    /// - Returns: false if an earlier datagram was refused. This one wasn't sent then.
+    /// - Returns: false if an earlier datagram was refused, in which case this one wasn't sent.
     package func send(_ bytes: UnsafeRawBufferPointer, to destination: Endpoint) -> Bool {
         let result: Int32 = destination.withSocketAddress {
             sendto(
@@ -47,10 +48,10 @@ package struct DeliverySocket {
         return errno == ECONNREFUSED ? .refused : .nothing
     }
 
-    /// Whether a datagram was refused since the last call. On one host the refusal arrives during the send.
+    /// Returns whether a datagram was refused since the last call. For a local destination, the refusal arrives during the send.
     package func takeRefusal() -> Bool { Socket.failure(of: descriptor) == ECONNREFUSED }
 
-    /// Discards the kernel's reports of errors, which keep the socket readable.
+    /// Drains the socket's error queue, whose entries would keep the socket readable.
     package func clearErrors() {
         var byte: UInt8 = 0
         while recv(descriptor, &byte, 1, Int32(MSG_ERRQUEUE) | Int32(MSG_DONTWAIT)) >= 0 {}

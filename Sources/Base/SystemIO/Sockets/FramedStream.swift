@@ -1,28 +1,28 @@
-// Frames with a `LengthPrefix` on a stream socket that blocks.
+// Reads and writes frames with a `LengthPrefix` on a blocking stream socket.
 //
-// The stream reads no byte beyond a frame, so a wait for its descriptor's input is a wait for the next frame.
+// The stream never reads beyond the end of a frame, so polling its descriptor for input waits for the next frame.
 
 import Glibc
 import Primitives
 
 package struct FramedStream {
     package enum Failure: Error, Equatable {
-        /// The connection has ended between two frames, or while sending.
+        /// The connection was closed between two frames, or while sending.
         case closed
-        /// The connection has ended inside a frame.
+        /// The connection was closed in the middle of a frame.
         case truncated
         case timedOut
         case tooLong(LengthPrefix.TooLong)
     }
 
-    /// The stream's user closes it.
+    /// The socket, which the caller is responsible for closing.
     package let descriptor: Int32
-    /// Asked after each second without a byte. Three times false in a row ends the wait before the timeout does.
+    /// A liveness check that is called after each second without input. Three false results in a row end the wait before its timeout.
     package var isPeerAlive: (() -> Bool)?
 
     package init(descriptor: Int32) { self.descriptor = descriptor }
 
-    /// How long the peer may be silent from now on.
+    /// Sets the timeout for subsequent reads and writes.
     package func setTimeout(seconds: Int) {
         Socket.setTimeouts(milliseconds: seconds * 1_000, on: descriptor)
     }
@@ -33,7 +33,9 @@ package struct FramedStream {
         }
     }
 
-    /// - Parameter milliseconds: for the whole frame, in place of the stream's timeout.
+    /// Reads one frame, and returns its body.
+    ///
+    /// - Parameter milliseconds: a timeout for the whole frame, which replaces the stream's own timeout.
     package func read(atMost limit: Int, milliseconds: Int? = nil) throws(Failure) -> [UInt8] {
         let deadline = milliseconds.map { Poll.Deadline(milliseconds: $0) }
         let prefix = try read(LengthPrefix.byteCount, before: deadline)
@@ -44,7 +46,7 @@ package struct FramedStream {
         do { return try read(length, before: deadline) } catch { throw error == .closed ? .truncated : error }
     }
 
-    /// Exactly that many bytes, without a prefix.
+    /// Reads exactly `count` bytes that have no length prefix.
     package func readUnframed(_ count: Int) throws(Failure) -> [UInt8] { try read(count, before: nil) }
 
     private func read(_ count: Int, before deadline: Poll.Deadline?) throws(Failure) -> [UInt8] {
@@ -65,7 +67,7 @@ package struct FramedStream {
         return bytes
     }
 
-    /// False once the peer is gone or the time is over.
+    /// Waits for input if there is a deadline or a liveness check. Returns false if the wait times out or the peer is dead.
     private func awaitInput(before deadline: Poll.Deadline?) -> Bool {
         if let deadline {
             while case let left = deadline.millisecondsLeft, left > 0 {

@@ -8,13 +8,13 @@ package enum HTTPClient {
     package struct Call {
         package let socket: Int32
         package private(set) var received: [UInt8] = []
-        /// Whether the server has closed the connection.
+        /// Whether the server has closed the connection, or reading from it has failed.
         package private(set) var hasEnded = false
-        /// The errno, where the server didn't take the whole request.
+        /// The errno if the request couldn't be sent completely; otherwise nil.
         package private(set) var sendFailure: Int32?
         private var unsent: ArraySlice<UInt8>
 
-        /// - Parameter socket: is connected. The caller closes it, and may first read the rest of a long body from it.
+        /// - Parameter socket: a connected socket. The caller closes it, and may first read the rest of a long body from it.
         package init(_ request: [UInt8], on socket: Int32) {
             self.socket = socket
             unsent = request[...]
@@ -41,19 +41,20 @@ package enum HTTPClient {
             if count >= 0 {
                 unsent = unsent.dropFirst(count)
             } else if errno != EAGAIN, errno != EINTR {
-                // A server may refuse early and close. Its response is still to be read.
+                // Stop sending but keep reading, because a server may reject the request early and close, and its response is
+                // still needed.
                 sendFailure = errno
                 unsent = []
             }
         }
     }
 
-    /// Makes all calls at once, so that a server that hangs hides no other, and all share one timeout.
+    /// Performs all calls concurrently with one shared timeout, so that a hanging server doesn't block the other responses.
     ///
     /// - Parameters:
-    ///   - calls: each goes on until its server closes, the time is over, or it has enough.
+    ///   - calls: each continues until its server closes, the timeout expires, or `isEnough` returns true.
     ///   - milliseconds: nil for no timeout.
-    ///   - isEnough: gets a call's bytes so far. It has to limit their number.
+    ///   - isEnough: returns whether the bytes received so far suffice. It must also enforce a size limit.
     package static func run(_ calls: [Call], milliseconds: Int?, until isEnough: ([UInt8]) -> Bool) -> [Call]
     {
         let deadline = milliseconds.map { Poll.Deadline(milliseconds: $0) }
@@ -80,8 +81,8 @@ package enum HTTPClient {
 }
 
 extension HTTPMessageHead {
-    /// Reads a request's head from a socket that blocks. Nil where the connection ends or times out first, or once more than
-    /// `limit` bytes have arrived without an empty line.
+    /// Reads a request's head from a blocking socket. Returns nil if the connection closes or times out first, or more than
+    /// `limit` bytes arrive without an empty line.
     package static func read(from socket: Int32, atMost limit: Int) -> Parts? {
         var bytes: [UInt8] = []
         while bytes.count <= limit, let piece = Socket.receive(from: socket, atMost: 4_096), !piece.isEmpty {

@@ -1,4 +1,4 @@
-// The wait until descriptors are ready, by poll(2). Loops over many sockets use epoll instead.
+// Waits for descriptors to become ready, using poll(2). Event loops with many sockets use epoll instead.
 
 import Glibc
 import Primitives
@@ -6,12 +6,12 @@ import Primitives
 package enum Poll {
     /// A descriptor and the events to wait for. An error or a hang-up always ends the wait.
     package struct Source {
-        // The only stored property, so that an array of sources is the kernel's array.
+        // This must be the only stored property, so that an array of sources can be passed to poll(2) directly.
         fileprivate var entry: pollfd
 
         /// - Parameters:
-        ///   - descriptor: a negative one is never ready.
-        ///   - events: bits such as POLLIN.
+        ///   - descriptor: the descriptor to watch; a negative one is never ready.
+        ///   - events: a mask of poll(2) events, such as POLLIN.
         package init(_ descriptor: Int32, events: Int32) {
             entry = pollfd(fd: descriptor, events: Int16(events), revents: 0)
         }
@@ -31,9 +31,9 @@ package enum Poll {
     package enum Outcome {
         case ready
         case timedOut
-        /// By a signal. The wait isn't repeated, since some callers have to look at that signal.
+        /// A signal interrupted the wait. The wait isn't retried, because some callers have to handle that signal.
         case interrupted
-        /// With errno.
+        /// The wait failed, and errno holds the reason.
         case failed
 
         fileprivate init(_ count: Int32) {
@@ -41,7 +41,7 @@ package enum Poll {
         }
     }
 
-    /// - Parameter milliseconds: negative for no timeout.
+    /// Waits until one of the sources is ready. A negative `milliseconds` means no timeout.
     @discardableResult
     package static func wait(for sources: inout [Source], milliseconds: Int = -1) -> Outcome {
         sources.withUnsafeMutableBufferPointer { sources in
@@ -51,25 +51,25 @@ package enum Poll {
         }
     }
 
-    /// Allocates nothing, so a child may call it right after a fork.
+    /// Waits until one source is ready. Allocates no memory, so a child may call it right after a fork.
     @discardableResult
     package static func wait(for source: Source, milliseconds: Int = -1) -> Outcome {
         var entry = source.entry
         return Outcome(poll(&entry, 1, Int32(clamping: milliseconds)))
     }
 
-    /// The events that are there now; 0 for none.
+    /// Returns the source's pending events without waiting, or 0 if there are none.
     package static func events(of source: Source) -> Int32 {
         var entry = source.entry
         return poll(&entry, 1, 0) == 1 ? Int32(entry.revents) : 0
     }
 
-    /// Whether a read would return at once.
+    /// Returns whether a read would return without blocking.
     package static func hasInput(_ descriptor: Int32) -> Bool { events(of: .input(descriptor)) != 0 }
 }
 
 extension Poll {
-    /// The end of several waits. Its clock stands still while the machine sleeps, as the peer does.
+    /// A deadline shared by several waits. Its clock stops while the machine is suspended, because the peer is suspended too.
     struct Deadline {
         private let end: Int
 

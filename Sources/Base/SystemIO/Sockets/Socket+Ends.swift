@@ -1,4 +1,4 @@
-// The end of a stream connection: resets, and the bytes that its socket still holds.
+// Closing stream connections: resets, and the bytes that remain queued in a socket.
 
 import Glibc
 
@@ -7,8 +7,8 @@ extension Socket {
 
     /// Makes the socket's last close send a reset, including the close that the kernel performs when this process dies.
     ///
-    /// Every socket that forwards another connection's bytes has this option until the other connection's FIN is passed on.
-    /// An incomplete stream therefore never ends cleanly.
+    /// Every socket that forwards another connection's bytes has this option until the other connection's FIN is forwarded. A
+    /// truncated stream therefore never looks complete to its receiver.
     package static func resetOnClose(_ socket: Int32, _ isOn: Bool = true) {
         var value = linger(l_onoff: isOn ? 1 : 0, l_linger: 0)
         setsockopt(socket, SOL_SOCKET, SO_LINGER, &value, socklen_t(MemoryLayout<linger>.size))
@@ -40,20 +40,20 @@ extension Socket {
         Poll.events(of: .input(socket)) & POLLERR != 0
     }
 
-    /// Whether a read that returns 0 stands for a FIN.
+    /// Returns whether a read result of 0 means a FIN rather than a reset.
     ///
     /// The kernel reports a reset once, and later reads return 0. The error is EPIPE only if a FIN preceded the reset.
     ///
-    /// - Parameter error: the errno that an earlier call took from the socket, or 0.
+    /// - Parameter error: the errno that an earlier call on the socket returned, or 0.
     package static func isEndClean(after error: Int32) -> Bool { error == 0 || error == EPIPE }
 
     /// Reads everything that has arrived, without waiting.
     ///
-    /// - Parameter error: the errno that an earlier call took from the socket, or 0.
+    /// - Parameter error: the errno that an earlier call on the socket returned, or 0.
     /// - Returns: the bytes, and whether a FIN follows them.
     package static func readRemainder(of socket: Int32, after error: Int32) -> (bytes: [UInt8], hasEnd: Bool)
     {
-        // The extra byte leaves room for the read that finds the end.
+        // Allocate one extra byte, so that there is room for the read that detects the end of the stream.
         let capacity: Int = unreadByteCount(of: socket) + 1
         var hasEnd: Bool = false
         let bytes = [UInt8](unsafeUninitializedCapacity: capacity) { buffer, filled in
@@ -83,14 +83,16 @@ extension Socket {
 
     package static func unreadByteCount(of socket: Int32) -> Int { length(of: .unread, socket) ?? 0 }
 
-    /// The bytes that the other end hasn't acknowledged; a FIN counts as one. For a unix socket, the memory of unread bytes.
+    /// Returns the number of bytes that the peer hasn't acknowledged, counting a FIN as one. For a Unix socket, returns the
+    /// memory used by unread bytes.
     package static func unacknowledgedByteCount(of socket: Int32) -> Int {
         length(of: .unacknowledged, socket) ?? 0
     }
 
-    /// The bytes that haven't left this host, not counting a FIN. For a unix socket, the memory of unread bytes.
+    /// Returns the number of bytes that haven't left this host, not counting a FIN. For a Unix socket, returns the memory used by
+    /// unread bytes.
     ///
-    /// - Parameter isFinished: whether a FIN is queued behind them.
+    /// - Parameter isFinished: whether a FIN is queued after the bytes.
     package static func unsentByteCount(of socket: Int32, isFinished: Bool) -> Int {
         guard let count = length(of: .unsent, socket) else { return unacknowledgedByteCount(of: socket) }
         return isFinished ? max(0, count - 1) : count

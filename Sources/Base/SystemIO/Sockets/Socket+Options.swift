@@ -1,4 +1,4 @@
-// A socket's options, and the kernel's knowledge of its two ends.
+// Socket options, and the addresses and credentials of a socket's two ends.
 
 import CLinuxShims
 import Glibc
@@ -16,7 +16,7 @@ extension Socket {
 
         package static var reuseAddress: Option { general(SO_REUSEADDR) }
         package static var sendBuffer: Option { general(SO_SNDBUF) }
-        /// Keeps an urgent byte in the stream, from which the kernel would otherwise remove it.
+        /// SO_OOBINLINE, which keeps an urgent byte in the stream. The kernel would otherwise remove it.
         package static var urgentInline: Option { general(SO_OOBINLINE) }
         package static var noDelay: Option { tcp(TCP_NODELAY) }
         /// IP_RECVERR and IPV6_RECVERR, which are outside glibc's module map.
@@ -31,7 +31,7 @@ extension Socket {
         write(value, option, socket)
     }
 
-    /// For an option whose value is a structure.
+    /// Sets an option whose value is a structure.
     @discardableResult
     package static func set(_ option: Option, bytes: [UInt8], on socket: Int32) -> Bool {
         setsockopt(socket, option.level, option.name, bytes, socklen_t(bytes.count)) == 0
@@ -39,10 +39,10 @@ extension Socket {
 
     package static func value(_ option: Option, of socket: Int32) -> Int32? { read(Int32(0), option, socket) }
 
-    /// The errno that ended a connection, or the attempt to make it; 0 for none. The kernel reports it once.
+    /// Returns and clears the socket's pending error: the errno that ended the connection or the attempt to connect, or 0 for none.
     package static func failure(of socket: Int32) -> Int32 { value(.general(SO_ERROR), of: socket) ?? errno }
 
-    // MARK: Timeouts of sockets that block
+    // MARK: Timeouts of blocking sockets
 
     package static func setTimeouts(milliseconds: Int, on socket: Int32) {
         setReceiveTimeout(milliseconds: milliseconds, on: socket)
@@ -53,7 +53,7 @@ extension Socket {
         _ = write(interval(milliseconds), .general(SO_RCVTIMEO), socket)
     }
 
-    /// Also limits the time to connect.
+    /// Sets the send timeout, which also limits the time to connect.
     package static func setSendTimeout(milliseconds: Int, on socket: Int32) {
         _ = write(interval(milliseconds), .general(SO_SNDTIMEO), socket)
     }
@@ -66,19 +66,19 @@ extension Socket {
         timeval(tv_sec: milliseconds / 1_000, tv_usec: milliseconds % 1_000 * 1_000)
     }
 
-    // MARK: The two ends
+    // MARK: Local and peer addresses
 
-    /// Nil for a unix socket.
+    /// Returns the socket's local address and port, or nil for a Unix socket.
     package static func localEndpoint(of socket: Int32) -> Endpoint? {
         Endpoint.filled { Int(getsockname(socket, $0, $1)) }.endpoint
     }
 
-    /// Nil for a unix socket, and for one that isn't connected any more.
+    /// Returns the peer's address and port, or nil for a Unix socket or a socket that is no longer connected.
     package static func peerEndpoint(of socket: Int32) -> Endpoint? {
         Endpoint.filled { Int(getpeername(socket, $0, $1)) }.endpoint
     }
 
-    /// The process at the other end of a unix socket.
+    /// Returns the process id and user id of the peer of a Unix socket.
     package static func peer(of socket: Int32) -> (process: pid_t, user: uid_t)? {
         var process: pid_t = 0
         var user: uid_t = 0

@@ -1,9 +1,9 @@
 // System calls on sockets.
 //
-// A socket is a plain descriptor, since sockets pass through epoll, NIO, forks and other processes. Each one is made close-on-exec.
-// A function that returns nil or false leaves the reason in errno, and each shell puts that into its own words.
+// A socket is a plain descriptor, because sockets pass through epoll, NIO, forks and other processes. Every socket is
+// close-on-exec. A function that returns nil or false leaves the reason in errno, and each caller words its own error message.
 //
-// Confined processes call these functions, so a further system call here may have to be added to their lists.
+// Confined processes call these functions, so a new system call here may have to be added to their allowlists.
 
 import CLinuxShims
 import Glibc
@@ -13,7 +13,7 @@ package enum Socket {
     package enum Kind {
         case stream
         case datagrams
-        /// Connected, and keeps the boundaries of messages.
+        /// A connection-oriented socket that preserves message boundaries (SOCK_SEQPACKET).
         case packets
         case raw(protocol: Int)
 
@@ -29,7 +29,7 @@ package enum Socket {
         }
     }
 
-    // MARK: Making
+    // MARK: Creating sockets
 
     /// - Parameter family: AF_UNIX, AF_INET or AF_INET6.
     package static func make(_ family: Int32, _ kind: Kind = .stream, isBlocking: Bool) -> Int32? {
@@ -44,7 +44,8 @@ package enum Socket {
             ? (ends[0], ends[1]) : nil
     }
 
-    /// A TCP connection that doesn't block may still be under way: wait for output, then ask `failure(of:)`.
+    /// Creates a socket and connects it. A non-blocking TCP socket may still be connecting: wait until it is writable, then check
+    /// `failure(of:)`.
     ///
     /// - Parameter prepare: sets options before the socket connects.
     package static func connected(
@@ -54,7 +55,7 @@ package enum Socket {
         guard let socket = make(address.socketFamily, kind, isBlocking: isBlocking) else { return nil }
         prepare(socket)
         let code = connect(socket, to: address)
-        // On a socket that blocks, EINPROGRESS means that the timeout is over.
+        // On a blocking socket, EINPROGRESS means that the timeout has expired.
         return keep(socket, unless: code == EINPROGRESS && !isBlocking ? 0 : code)
     }
 
@@ -86,7 +87,7 @@ package enum Socket {
         return nil
     }
 
-    // MARK: Single steps, which return 0 or errno
+    // MARK: Single system calls, which return 0 or errno
 
     package static func bind(_ socket: Int32, to address: some SocketAddressable) -> Int32 {
         address.withSocketAddress { Glibc.bind(socket, $0, $1) } == 0 ? 0 : errno
@@ -102,13 +103,13 @@ package enum Socket {
 
     // MARK: Accepting
 
-    /// The next connection, which doesn't block. A unix socket has no source.
+    /// Accepts a connection as a non-blocking socket. `source` is nil for a Unix socket.
     package static func accept(from listener: Int32) -> (socket: Int32, source: Endpoint?)? {
         let (socket, source) = Endpoint.filled { Int(mesh_accept_peer(listener, $0, $1)) }
         return socket >= 0 ? (Int32(socket), source) : nil
     }
 
-    /// The next connection, which blocks. For processes with one thread, since it becomes close-on-exec in a second step.
+    /// Accepts a connection as a blocking socket. Only for single-threaded processes, because close-on-exec is set in a separate step.
     package static func acceptBlocking(from listener: Int32) -> Int32? {
         let socket = Glibc.accept(listener, nil, nil)
         guard socket >= 0 else { return nil }
@@ -116,11 +117,11 @@ package enum Socket {
         return socket
     }
 
-    // MARK: Bytes
+    // MARK: Sending and receiving
 
-    /// Sends all the bytes. A peer that has gone is a failure, and raises no SIGPIPE.
+    /// Sends all the bytes. If the peer has closed, returns false without raising SIGPIPE.
     ///
-    /// - Parameter milliseconds: how long a socket that doesn't block waits, each time that it has no room.
+    /// - Parameter milliseconds: how long a non-blocking socket waits each time that its buffer is full.
     package static func send(_ bytes: [UInt8], to socket: Int32, waiting milliseconds: Int = 0) -> Bool {
         var rest = bytes[...]
         while !rest.isEmpty {
@@ -138,7 +139,8 @@ package enum Socket {
         return true
     }
 
-    /// Reads once. Empty where nothing has arrived, or not within the socket's timeout; nil at the end, and after an error.
+    /// Reads once. Returns an empty array if no data is available or the socket's timeout expires, and nil at the end of the
+    /// stream or on an error.
     package static func receive(from socket: Int32, atMost limit: Int = 65_536) -> [UInt8]? {
         var isOpen = true
         let bytes = [UInt8](unsafeUninitializedCapacity: limit) { buffer, filled in
@@ -150,14 +152,14 @@ package enum Socket {
         return isOpen ? bytes : nil
     }
 
-    /// Never waits: a datagram that finds no room is lost, as on a network.
+    /// Sends a datagram without blocking. If the buffer is full, the datagram is dropped, as on a network.
     package static func sendDatagram(_ bytes: [UInt8], by socket: Int32, to address: some SocketAddressable) {
         _ = address.withSocketAddress {
             Int32(sendto(socket, bytes, bytes.count, Int32(MSG_NOSIGNAL) | Int32(MSG_DONTWAIT), $0, $1))
         }
     }
 
-    /// Never waits. A longer datagram is cut off at the limit.
+    /// Receives a datagram without blocking. A datagram longer than the limit is truncated.
     package static func receiveDatagram(
         from socket: Int32, into buffer: inout [UInt8], atMost limit: Int = .max
     ) -> (count: Int, sender: Endpoint?)? {

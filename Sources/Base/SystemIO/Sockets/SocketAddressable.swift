@@ -1,4 +1,4 @@
-// Paths and endpoints as the kernel spells them.
+// An address, such as a path or an IP endpoint, that can be converted to the kernel's `sockaddr`.
 
 import Glibc
 import Primitives
@@ -7,11 +7,11 @@ package protocol SocketAddressable {
     /// AF_UNIX, AF_INET or AF_INET6.
     var socketFamily: Int32 { get }
 
-    /// Makes a system call with the address; -1 with errno where there is none.
+    /// Calls `call` with the `sockaddr`. Returns -1 with errno set if the address can't be converted.
     func withSocketAddress(_ call: (UnsafePointer<sockaddr>, socklen_t) -> Int32) -> Int32
 }
 
-/// The path of a unix socket, of any length.
+/// A string is treated as the path of a Unix socket, and may have any length.
 extension String: SocketAddressable {
     package var socketFamily: Int32 { AF_UNIX }
 
@@ -23,8 +23,8 @@ extension String: SocketAddressable {
 extension Endpoint: SocketAddressable {
     package var socketFamily: Int32 { address.isIPv4 ? AF_INET : AF_INET6 }
 
-    /// A `sockaddr_in` or `sockaddr_in6`: family in the host's byte order, port, then either the address, or flow
-    /// information, address and scope.
+    /// Calls `call` with a `sockaddr_in` or `sockaddr_in6`. The layout is the family in host byte order, the port, and then
+    /// either the IPv4 address, or the flow information, IPv6 address and scope.
     package func withSocketAddress(_ call: (UnsafePointer<sockaddr>, socklen_t) -> Int32) -> Int32 {
         let isIPv4 = address.isIPv4
         return withUnsafeTemporaryAllocation(byteCount: 28, alignment: 8) { raw in
@@ -42,7 +42,7 @@ extension Endpoint: SocketAddressable {
         }
     }
 
-    /// From a `sockaddr_in` or `sockaddr_in6`. IPv4 inside IPv6 (`::ffff:…`) becomes IPv4.
+    /// Decodes a `sockaddr_in` or `sockaddr_in6`. An IPv4-mapped address (`::ffff:…`) becomes IPv4.
     package init?(raw: UnsafeRawBufferPointer) {
         func number<Number: FixedWidthInteger>(at offset: Int) -> Number {
             Number(bigEndian: raw.loadUnaligned(fromByteOffset: offset, as: Number.self))
@@ -61,7 +61,7 @@ extension Endpoint: SocketAddressable {
         }
     }
 
-    /// Makes a system call that fills in an address, and that fails with a negative result.
+    /// Runs a system call that fills in a `sockaddr`, and returns its result and the endpoint. A negative result means failure.
     @inline(__always)
     static func filled(
         by call: (UnsafeMutablePointer<sockaddr>, UnsafeMutablePointer<socklen_t>) -> Int
@@ -75,7 +75,7 @@ extension Endpoint: SocketAddressable {
     }
 }
 
-/// An answer of the system's resolver. Unlike an endpoint, it keeps the device of a link-local address.
+/// An address returned by the system's resolver. Unlike an `Endpoint`, it retains the interface of a link-local address.
 package struct ResolvedAddress: SocketAddressable {
     package struct Failure: Error {
         /// The error code of getaddrinfo(3), such as EAI_NONAME.
@@ -93,16 +93,16 @@ package struct ResolvedAddress: SocketAddressable {
         }
     }
 
-    /// Blocks for as long as the resolver takes.
+    /// Resolves a host to all its addresses, blocking until the resolver answers.
     ///
-    /// - Parameter isNumeric: refuses names.
+    /// - Parameter isNumeric: whether to accept only numeric addresses, and reject names.
     package static func all(
         of host: String, port: UInt16? = nil, family: Int32 = AF_UNSPEC, isNumeric: Bool = false
     ) throws(Failure) -> [ResolvedAddress] {
         var hints = addrinfo()
         hints.ai_family = family
         hints.ai_flags = isNumeric ? AI_NUMERICHOST : 0
-        // Without a type, each address comes once for every type.
+        // Specify a socket type, because otherwise each address is returned once per type.
         hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
         var list: UnsafeMutablePointer<addrinfo>?
         let code = getaddrinfo(host, port.map { String($0) }, &hints, &list)

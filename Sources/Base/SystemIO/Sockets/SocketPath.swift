@@ -1,18 +1,19 @@
-// The address of a unix socket at a path of any length.
+// The address of a Unix socket at a path of any length.
 //
-// An address holds 107 bytes. A longer path, as below a long home directory, is reached through a descriptor of its directory.
+// A `sockaddr_un` holds 107 bytes. A longer path, such as one in a deep home directory, is reached through a descriptor of its
+// directory.
 
 import CLinuxShims
 import Glibc
 
 package struct SocketPath {
-    /// Fits into an address, and leads to the socket until `close`.
+    /// A path that fits in a `sockaddr_un`, and refers to the socket until `close` is called.
     package let short: String
     private let directory: Int32
 
     private static let bytesMaximum = 107
 
-    /// Nil with errno where a long path's directory can't be opened, or the socket's own name is too long.
+    /// Returns nil with errno set if a long path's directory can't be opened, or the socket's own name is too long.
     package init?(_ path: String) {
         guard path.utf8.count > SocketPath.bytesMaximum else {
             short = path
@@ -32,14 +33,14 @@ package struct SocketPath {
         short = "/proc/self/fd/\(directory)\(name)"
     }
 
-    /// Keeps errno.
+    /// Closes the directory's descriptor, preserving errno.
     package func close() {
         let code = errno
         if directory >= 0 { Glibc.close(directory) }
         errno = code
     }
 
-    /// Makes a system call with the address; -1 with errno where there is none.
+    /// Calls `call` with the path's `sockaddr`. Returns -1 with errno set if the path can't be converted.
     static func withAddress(
         _ path: String, _ call: (UnsafePointer<sockaddr>, socklen_t) -> Int32
     ) -> Int32 {

@@ -1,16 +1,16 @@
-// `mesh-launch --beside`: a sidecar next to a program that a container engine has started in the same network.
+// `mesh-launch --beside`: runs a sidecar next to a program that a container engine has started in the same network namespace.
 
 import Identity
 import Primitives
 
 package enum BesideMode {
-    /// The keys that work without namespaces. Any other key is refused, and so is every key that is added later.
+    /// The config keys that work without mesh's own namespaces. Any other key is rejected, including keys that are added in future.
     private static let keys: Set<String> = [
         "mesh", "workload", "namespace", "version", "serves", "accepts", "calls", "publish", "listen",
         "advertise", "records", "records-kept", "otlp",
     ]
 
-    /// The limits of this mode, for the log and the status.
+    /// The protections that this mode lacks, as shown in the log and the status.
     package static let unprotected: [String] = [
         "the program's other outgoing connections are neither restricted nor recorded",
         "a port that the program opens on 0.0.0.0 is reachable without the sidecar",
@@ -21,7 +21,8 @@ package enum BesideMode {
     /// How long open connections may continue after SIGTERM. Kubernetes kills a Pod after 30 s by default.
     package static let drainTimeout: MonotonicTime.Duration = .seconds(25)
 
-    /// The address from which the program sees a caller: the last 16 bits of its virtual address, in 127.199.0.0/16.
+    /// Returns the source address that the program sees for a caller: 127.199.0.0/16 with the last 16 bits of the caller's
+    /// virtual address.
     package static func source(for address: IPAddress) -> IPAddress {
         IPAddress(v4: 0x7FC7_0000 | (address.v4 ?? 1) & 0xFFFF)
     }
@@ -48,11 +49,12 @@ package enum BesideMode {
         }
     }
 
-    /// Tells where the program reaches each callee, for the log.
+    /// Returns log lines that state the address at which the program reaches each callee.
     package static func callAddresses(of configuration: WorkloadConfiguration) -> [String] {
         configuration.publish.compactMap { line in
             guard let callee = line.callee, let address = line.address else { return nil }
-            // The kernel doesn't let a program listen on 0.0.0.0 if any address has a listener with the same port.
+            // Warn about a shared port, because the kernel doesn't let a program listen on 0.0.0.0 if any address has a listener
+            // on that port.
             let isShared: Bool = configuration.serves.contains {
                 configuration.programPort(of: $0) == line.port
             }
@@ -63,7 +65,7 @@ package enum BesideMode {
         }
     }
 
-    /// Refuses a reload that gives a callee's address to another callee, because the running program still uses it.
+    /// Rejects a reload that gives a callee's address to another callee, because the running program still uses that address.
     package static func checkReload(
         from old: WorkloadConfiguration, to new: WorkloadConfiguration
     ) throws(ConfigurationError) {
@@ -80,7 +82,7 @@ package enum BesideMode {
         }
     }
 
-    /// Refuses the settings that this mode can't enforce.
+    /// Throws if the configuration has settings that this mode can't enforce.
     package static func check(_ configuration: WorkloadConfiguration) throws(ConfigurationError) {
         guard configuration.command.isEmpty else {
             throw ConfigurationError(

@@ -4,9 +4,9 @@ import Identity
 import Primitives
 
 package struct ChannelRule: Hashable, Sendable {
-    /// As Redis writes patterns: `orders.*`.
+    /// The channel name or Redis glob pattern, such as `orders.*`.
     package let channels: String
-    /// Nil: every workload of the own namespace.
+    /// The workloads that the rule applies to; nil means every workload in the same namespace.
     package let peers: IdentityPattern?
 
     package init(_ channels: String, peers: IdentityPattern? = nil) {
@@ -14,7 +14,7 @@ package struct ChannelRule: Hashable, Sendable {
         self.peers = peers
     }
 
-    /// `orders.*`, or `orders.*@billing`. The part after the last `@` is a workload.
+    /// Parses `orders.*` or `orders.*@billing`. The part after the last `@` is a workload pattern.
     package init(
         parsing text: String, namespace: String, trustDomain: String?
     ) throws(ConfigurationError) {
@@ -56,15 +56,15 @@ package struct ChannelRule: Hashable, Sendable {
         workload != own && (peers?.matches(workload) ?? (workload.namespace == own.namespace))
     }
 
-    /// The namespace of the rule's peers; nil for all namespaces.
+    /// Returns the namespace of the rule's peers, or nil if they may be in any namespace.
     package func namespace(own: WorkloadName) -> String? {
         guard let peers else { return own.namespace }
         if case .exactly(let name) = peers.namespace { return name }
         return nil
     }
 
-    /// The prefix that all of the rule's channels share: their names up to the first `.`, `:` or `/`, or a whole name without
-    /// any; nil where a pattern leaves that open. Two rules whose parts differ have no channel in common.
+    /// The literal prefix that all of the rule's channels share: the name through its first `.`, `:` or `/`, or the whole name if
+    /// it has none. Nil if a wildcard or escape comes first. Two rules with different prefixes have no channel in common.
     package var firstPart: [UInt8]? {
         let bytes = Array(channels.utf8)
         for (index, byte) in bytes.enumerated() {
@@ -81,13 +81,13 @@ package struct ChannelRule: Hashable, Sendable {
 extension WorkloadConfiguration {
     package var hasChannels: Bool { !publishes.isEmpty || !subscribes.isEmpty }
 
-    /// The channels of `rules` that concern one other workload.
+    /// Returns the channel patterns of the rules that apply to `peer`.
     package func channels(of rules: [ChannelRule], for peer: WorkloadName) -> [String] {
         rules.filter { $0.covers(peer, own: workload) }.map(\.channels)
     }
 }
 
 extension Limits {
-    /// A pattern of `publishes` or `subscribes`.
+    /// The maximum length of a channel pattern in `publishes` or `subscribes`.
     package static let channelPatternBytesMaximum = 255
 }

@@ -4,16 +4,15 @@ import Identity
 import Primitives
 
 extension WorkloadConfiguration {
-    /// A value that contradicts another one of the configuration.
+    /// A configuration value that contradicts another value.
     package struct Contradiction: Hashable, Sendable {
-        /// The key in the config file, and which of its entries.
+        /// The key in the config file, and the index of the offending entry.
         package let key: String
         package let index: Int
         package let error: ConfigurationError
     }
 
-    /// Everything that is wrong between the keys; empty for a configuration that can run. The launcher
-    /// asks again once its flags are added.
+    /// Returns all contradictions between keys; empty if the configuration can run. The launcher checks again after adding its flags.
     package func contradictions() -> [Contradiction] {
         var found: [Contradiction] = []
         found += repeated("serves", serves.map(\.description))
@@ -44,7 +43,7 @@ extension WorkloadConfiguration {
         return found
     }
 
-    /// Values that are valid, but probably don't mean what their author intended.
+    /// Returns warnings about values that are valid, but probably don't mean what their author intended.
     package func doubts() -> [Contradiction] {
         var found: [Contradiction] = []
         for (index, accept) in accepts.enumerated() {
@@ -112,7 +111,7 @@ extension WorkloadConfiguration {
         return found
     }
 
-    /// The contradictions in a configuration with several programs.
+    /// Returns the contradictions in the `programs` and `ends` keys.
     private func programsWithout() -> [Contradiction] {
         var found = repeated("programs", programs.map(\.name))
         func add(_ key: String, _ what: String, _ fix: String) {
@@ -190,7 +189,7 @@ extension WorkloadConfiguration {
         return [Contradiction(key: "update", index: 0, error: error)]
     }
 
-    /// The settings that need an image, in a configuration that names none.
+    /// Returns an error for each setting that requires an image, if the configuration has none.
     private func withoutImage() -> [Contradiction] {
         guard image.name.isEmpty else { return [] }
         var found: [Contradiction] = []
@@ -241,7 +240,8 @@ extension WorkloadConfiguration {
     }
 
     private func foreignPorts() -> [Contradiction] {
-        // Without `serves`, the program's listening sockets decide which ports are served.
+        // Skip the check without an explicit list in `serves`, because the program's listening sockets then decide which ports
+        // are served.
         guard !serves.isEmpty, !serves.contains(.any) else { return [] }
         let served = servedNumbers
         var found: [Contradiction] = []
@@ -261,32 +261,32 @@ extension WorkloadConfiguration {
 }
 
 extension WorkloadConfiguration {
-    /// The keys in which `other` differs and whose kind of change is `change`.
+    /// Returns the keys whose values differ in `other`, and whose changes are handled as `change`.
     package func keysChanged(
         _ change: ConfigurationKey.Change, in other: WorkloadConfiguration
     ) -> [String] {
         ConfigurationKey.all.filter { $0.change == change && $0.differs(self, other) }.map(\.name)
     }
 
-    /// The keys in which `other` differs and that can't change while the workload runs.
+    /// Returns the keys whose values differ in `other`, and that can't change while the workload runs.
     ///
-    /// - Parameter keepsState: there is a state already, whatever the keys say.
+    /// - Parameter keepsState: whether the running workload already has a state store, regardless of its configuration.
     package func fixedKeysChanged(
         in other: WorkloadConfiguration, keepsState: Bool = false
     ) -> [String] {
-        // Without state, there is no `state.mesh` for channels that are new.
+        // Adding the first channels needs a restart, because a workload without state has no `state.mesh` to serve them.
         let begins = !keepsState && !hasState && other.hasState && consistency == other.consistency
         return keysChanged(.fixed, in: other) + (begins ? ["the first of publishes and subscribes"] : [])
             + (namesOfAddresses == other.namesOfAddresses ? [] : ["names"])
             + (httpProgramPorts == other.httpProgramPorts ? [] : ["the http ports of serves"])
     }
 
-    /// The names that map to addresses. They go into the program's /etc/hosts.
+    /// The aliases in `names` that map to IP addresses. They are written to the program's /etc/hosts.
     private var namesOfAddresses: [KnownName] {
         names.filter { if case .address = $0.target { true } else { false } }
     }
 
-    /// The keys in which `other` differs and that change live.
+    /// Returns the keys whose values differ in `other`, and that a reload can apply.
     package func liveKeysChanged(in other: WorkloadConfiguration) -> [String] {
         keysChanged(.live, in: other)
     }

@@ -1,12 +1,12 @@
-// The values of a workload's configuration, as text: one grammar for the config file (read by `mesh`)
-// and for its command-line twins (read by `mesh-launch`), which therefore can't drift apart.
+// Parses the values of a workload's configuration from text. The config file (read by `mesh`) and the equivalent command-line
+// flags (read by `mesh-launch`) share this grammar, so they can't drift apart.
 
 import Identity
 import Primitives
 
-/// A value that the configuration can't hold.
+/// An invalid configuration value, with advice on fixing it.
 package struct ConfigurationError: Error, Hashable, Sendable, CustomStringConvertible {
-    /// The problem, with the value.
+    /// A description of the problem, including the offending value.
     package let what: String
     /// Advice on what to write instead.
     package let fix: String
@@ -20,7 +20,7 @@ package struct ConfigurationError: Error, Hashable, Sendable, CustomStringConver
 }
 
 extension ServicePort {
-    /// `8080` or `8080/udp`, as on the command line.
+    /// Parses `8080` or `8080/udp`, as written on the command line.
     package init(parsing text: String) throws(ConfigurationError) {
         let parts = text.split(separator: "/", omittingEmptySubsequences: false)
         let port = try ConfigurationGrammar.port(String(parts[0]))
@@ -33,13 +33,13 @@ extension ServicePort {
 }
 
 extension WorkloadConfiguration.User {
-    /// `auto`, `keep`, `root` or the name of a Unix user.
+    /// Parses `auto`, `keep`, `root` or the name of a Unix user.
     package init(parsing text: String) throws(ConfigurationError) {
         if text == "auto" {
             self = .automatic
             return
         }
-        // A number, or `user:group`, is for images alone, which `contradictions()` looks after.
+        // Accept numbers and `user:group` here. They are valid only with an image, which `contradictions()` checks.
         let parts = text.split(separator: ":", omittingEmptySubsequences: false)
         let isName =
             parts.count <= 2
@@ -57,7 +57,7 @@ extension WorkloadConfiguration.User {
             fix: "write auto, keep, root or a user's name (not its number)")
     }
 
-    /// Why this user is invalid for a program of the host; nil if it is valid.
+    /// The reason why this user is invalid for a program without an image; nil if it is valid.
     var hostRefusal: ConfigurationError? {
         guard case .named(let name) = self, let first = name.utf8.first else { return nil }
         let isNumber = (UInt8(ascii: "0")...UInt8(ascii: "9")).contains(first)
@@ -66,7 +66,7 @@ extension WorkloadConfiguration.User {
 }
 
 package enum ConfigurationGrammar {
-    /// 1 to 65,535 in decimal digits.
+    /// Parses a decimal port number from 1 to 65,535.
     package static func port(_ text: String) throws(ConfigurationError) -> UInt16 {
         guard let port = plainPort(text) else {
             throw ConfigurationError("\"\(text)\" is not a port", fix: portFix(text))
@@ -81,7 +81,7 @@ package enum ConfigurationGrammar {
         return UInt16(text).flatMap { $0 > 0 ? $0 : nil }
     }
 
-    /// The suggested fix for the port syntax of other tools: `8080/tcp`, `8000-8010`, `8080:80`.
+    /// Returns advice for an invalid port, with specific hints for other tools' syntax: `8080/tcp`, `8000-8010`, `8080:80`.
     private static func portFix(_ text: String) -> String {
         func ports(_ separator: Character) -> [UInt16]? {
             let parts = text.split(separator: separator, omittingEmptySubsequences: false).map(plainPort)
@@ -109,11 +109,11 @@ package enum ConfigurationGrammar {
         return flowProtocol
     }
 
-    /// Parses one of an enumeration's words, in any letter case.
+    /// Parses an enum case from its raw value, ignoring letter case.
     ///
     /// - Parameters:
-    ///   - key: what the word is the value of.
-    ///   - fix: the words that there are.
+    ///   - key: the config key, for the error message.
+    ///   - fix: the error's advice, which lists the valid values.
     static func word<Word: RawRepresentable<String>>(
         _ text: String, of key: String, fix: String
     ) throws(ConfigurationError) -> Word {
@@ -154,7 +154,7 @@ package enum ConfigurationGrammar {
         try word(text, of: "conditional", fix: "use allow, warn or deny")
     }
 
-    /// 1 to `Limits.versionBytesMaximum` bytes, without control characters.
+    /// Validates a workload version: 1 to `Limits.versionBytesMaximum` bytes, without control characters.
     package static func version(_ text: String) throws(ConfigurationError) -> String {
         let count = text.utf8.count
         guard (1...Limits.versionBytesMaximum).contains(count) else {
@@ -193,7 +193,7 @@ package enum ConfigurationGrammar {
         return workload
     }
 
-    /// A literal address and port, for `listen` and `advertise`; returned as written.
+    /// Validates a literal address and port for `listen` or `advertise`, and returns it unchanged.
     package static func endpoint(
         _ text: String, allowsAnyAddress: Bool
     ) throws(ConfigurationError) -> String {
@@ -215,7 +215,7 @@ package enum ConfigurationGrammar {
         return text
     }
 
-    /// The name of a directory in /run, also written as its path.
+    /// Parses the name of a directory directly in /run, which may also be given as its full path.
     package static func runDirectory(_ written: String) throws(ConfigurationError) -> String {
         let prefix: String = ["/run/", "/var/run/"].first(where: written.hasPrefix) ?? ""
         let name: Substring = written.dropFirst(prefix.count).dropLast(written.hasSuffix("/") ? 1 : 0)
@@ -228,7 +228,8 @@ package enum ConfigurationGrammar {
         return String(name)
     }
 
-    /// An absolute path of a unix socket, without `.` or `..`; also `unix:///run/x.sock`, and a directory's last slash.
+    /// Parses the absolute path of a Unix socket, which must not contain `.` or `..`. Also accepts `unix:///run/x.sock`, and a
+    /// directory's trailing slash.
     package static func socketPath(_ written: String) throws(ConfigurationError) -> String {
         var text = written.hasPrefix("unix:///") ? String(written.dropFirst("unix://".count)) : written
         if text.hasSuffix("/") { text.removeLast() }
@@ -263,7 +264,7 @@ package enum ConfigurationGrammar {
         return (host, port)
     }
 
-    /// The advice to write `my-web` for `My_Web`; nil if the text yields no valid name.
+    /// Returns advice that suggests a valid name, such as `my-web` for `My_Web`, or nil if none can be derived from the text.
     static func labelFix(_ text: String) -> String? {
         let label = String(text.lowercased().map { "_. ".contains($0) ? "-" : $0 })
         return WorkloadName.isLabel(label)
@@ -280,6 +281,6 @@ package enum ConfigurationGrammar {
 }
 
 extension WorkloadConfiguration.Call {
-    /// As in the config: `default/web` or `default/web:8080`.
+    /// The call as written in a config: `default/web` or `default/web:8080`.
     package var spelling: String { port.map { "\(target):\($0)" } ?? target.description }
 }

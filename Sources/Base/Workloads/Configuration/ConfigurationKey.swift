@@ -1,13 +1,13 @@
-// A key of a workload's configuration, with all that the programs know of it.
+// A key of a workload's configuration, with all its metadata.
 //
 // Theory of operation
 //
-//   `ConfigurationKey.all` is the one list of keys. From a key's row come: the reading of its value in the config
-//   file and of its flag, what `--print-config` and `--help` say of it, its place in the shells' completion,
-//   what a reload does with it, and its line in docs/reference/config.md. A new key is a row there, and a property of
-//   `WorkloadConfiguration` with its place in the canonical form.
+//   `ConfigurationKey.all` is the single table of keys. A key's row determines how its value is parsed from the config file and
+//   from its flag, its text in `--print-config` and `--help`, its shell completion, how a reload handles it, and its line in
+//   docs/reference/config.md. To add a key, add a row there, and a property of `WorkloadConfiguration` with its field in the
+//   canonical encoding.
 //
-//   The core knows no YAML. A row reads texts, and gives values that the shell spells as YAML.
+//   The core modules don't depend on YAML. A row parses strings, and returns values that the command-line layer formats as YAML.
 
 import Primitives
 
@@ -18,13 +18,13 @@ package struct ConfigurationKey: Sendable {
         case schema
         case workload
         case namespace
-        /// The words of the command.
+        /// A command, as a list of arguments.
         case command
-        /// A single text.
+        /// A single string.
         case text
-        /// A list of texts.
+        /// A list of strings.
         case texts
-        /// Pairs of texts: `{A: b}` or `[A=b]`.
+        /// Key-value pairs of strings: `{A: b}` or `[A=b]`.
         case pairs
         /// A list of ports: `8080`, `8080/udp` or `{port: 8080, protocol: udp}`.
         case ports
@@ -36,17 +36,17 @@ package struct ConfigurationKey: Sendable {
         case sites
         /// A list of channels: `orders.*`, or `{channels: orders.*, to: billing}`.
         case channels
-        /// A check: a text, a command's words, or `{test: …, interval: 10s}`.
+        /// A health check: a string, a command's arguments, or `{test: …, interval: 10s}`.
         case health
-        /// Programs by their names, each a command, or `{command: …, folder: …}`.
+        /// A map from program names to either a command or `{command: …, folder: …}`.
         case programs
     }
 
     /// How a changed value is handled while the workload runs.
     package enum Change: Sendable {
-        /// `mesh reload` puts it in force.
+        /// `mesh reload` applies the value to the running workload.
         case live
-        /// The value needs a restart, and a reload refuses it.
+        /// Changing the value requires a restart, and a reload rejects the change.
         case fixed
         /// The next start applies the value, and a reload ignores it.
         case atNextStart
@@ -78,22 +78,22 @@ package struct ConfigurationKey: Sendable {
     package let form: Form
     package let change: Change
     package let flag: Flag?
-    /// A value as the file holds it; of a list: one entry.
+    /// An example value as written in the config file; for a list, one entry.
     package let example: String
-    /// For docs/reference/config.md.
+    /// The key's description in docs/reference/config.md.
     package let explanation: String
 
-    /// Reads a text into the configuration: its one value, or one more entry of its list.
+    /// Parses a string into the configuration, either as the key's single value or as one more entry of its list.
     package let read: Reader
     package let value: @Sendable (WorkloadConfiguration) -> ConfigurationValue
     package let differs: @Sendable (WorkloadConfiguration, WorkloadConfiguration) -> Bool
-    /// Gives the second configuration the first one's value.
+    /// Copies the key's value from the first configuration to the second.
     package let copy: @Sendable (WorkloadConfiguration, inout WorkloadConfiguration) -> Void
-    /// Gives the second configuration the first one's value; of a list: the entries that it lacks.
+    /// Merges the key's value from the first configuration into the second. For a list, adds the entries that the second lacks.
     package let extend: @Sendable (WorkloadConfiguration, inout WorkloadConfiguration) -> Void
 
-    /// Whether a written config has the key only where it is set. Hosts of 0.2.0 read the configs of orders, and refuse a key
-    /// that they don't know.
+    /// Whether the key is omitted from a generated config unless it is set. Hosts of release 0.2.0 read the configs in deployment
+    /// orders, and reject unknown keys.
     package private(set) var isWrittenOnlyIfSet = false
 
     package var isList: Bool {
@@ -106,7 +106,7 @@ package struct ConfigurationKey: Sendable {
     /// The separator inside a list entry: `=` in `TZ=UTC`, `:` in `db:5432`.
     package var joint: String { example.first { "=:".contains($0) } == "=" ? "=" : ":" }
 
-    /// Whether its texts are names of workloads.
+    /// Whether the key's values contain workload names.
     package var namesWorkloads: Bool { name == "calls" || form == .callers || form == .channels }
 
     package static func named(_ name: String) -> ConfigurationKey? { all.first { $0.name == name } }
@@ -124,21 +124,22 @@ package struct ConfigurationNames: Sendable {
     }
 }
 
-/// A key's value, for a shell that spells it in its own way.
+/// A key's value in a format-neutral form, which the caller formats for output.
 package indirect enum ConfigurationValue: Sendable {
     case text(String)
     case list([ConfigurationValue])
     case fields([(name: String, value: ConfigurationValue)])
 }
 
-// MARK: - Rows
+// MARK: - Constructing table rows
 
 extension ConfigurationKey {
     package var needsStart: Bool { change == .fixed || change == .atNextStart }
 
     typealias Field<Value> = any WritableKeyPath<WorkloadConfiguration, Value> & Sendable
 
-    /// A key that is `true`, `false`, or left to `mesh apply`, which puts its decision beside the order's config.
+    /// Creates a key whose value is `true`, `false` or `auto`. For `auto`, `mesh apply` decides, and stores its decision next to
+    /// the deployment order's config.
     static func decision(_ name: String, _ field: Field<Bool?>, _ change: Change, _ explanation: String)
         -> ConfigurationKey
     {
@@ -152,7 +153,7 @@ extension ConfigurationKey {
         return key
     }
 
-    /// A key with a single value. If it is given twice, the later value wins.
+    /// Creates a key with a single value. If the key is given twice, the later value wins.
     static func single<Value: Equatable & Sendable>(
         _ name: String, _ field: Field<Value>, form: Form = .text, _ change: Change, _ flag: Flag? = nil,
         example: String, _ explanation: String, value: @escaping @Sendable (Value) -> ConfigurationValue,
@@ -169,11 +170,11 @@ extension ConfigurationKey {
             extend: { $1[keyPath: field] = $0[keyPath: field] })
     }
 
-    /// A key with a list of entries, each parsed from one text.
+    /// Creates a key with a list of entries, each parsed from one string.
     ///
     /// - Parameters:
-    ///   - none: a word that means an empty list.
-    ///   - replaces: whether an entry of a flag replaces one of the file.
+    ///   - none: a keyword that means an empty list.
+    ///   - replaces: returns whether an entry from a flag replaces an entry from the file.
     static func list<Entry: Equatable & Sendable>(
         _ name: String, _ field: Field<[Entry]>, form: Form = .texts, _ change: Change, _ flag: Flag? = nil,
         example: String, _ explanation: String, none: String? = nil,

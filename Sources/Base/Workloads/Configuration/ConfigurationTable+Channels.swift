@@ -1,4 +1,4 @@
-// The keys of a workload's configuration that let its state's channels reach other workloads.
+// The configuration keys for pub/sub channels between the state stores of different workloads.
 
 import Identity
 import Primitives
@@ -53,7 +53,7 @@ extension WorkloadConfiguration {
         }
     }
 
-    /// The contradictions that involve channels.
+    /// Returns the contradictions in the `publishes` and `subscribes` keys.
     func channelsWithout() -> [Contradiction] {
         var found = repeated("publishes", publishes.map(\.spelling))
         found += repeated("subscribes", subscribes.map(\.spelling))
@@ -68,7 +68,8 @@ extension WorkloadConfiguration {
         return found
     }
 
-    /// The author of `publishes: [8080]` most likely meant a port.
+    /// Returns warnings for `publishes` entries that look like ports, such as `publishes: [8080]`, whose author probably meant
+    /// `publish`.
     func publishedPorts() -> [Contradiction] {
         publishes.enumerated().compactMap { index, rule in
             guard rule.peers == nil, (try? Publication(parsing: rule.channels)) != nil else { return nil }

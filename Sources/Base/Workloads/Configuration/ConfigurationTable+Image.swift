@@ -1,4 +1,4 @@
-// The keys of a workload's configuration that concern images, names and places.
+// The configuration keys for images, DNS aliases, and the placement of instances and data on hosts.
 
 import Primitives
 

@@ -1,4 +1,4 @@
-// The keys of a workload's configuration that say when it is started, updated and found.
+// The configuration keys for a workload's run schedule, image update schedule and readiness check.
 
 import Primitives
 

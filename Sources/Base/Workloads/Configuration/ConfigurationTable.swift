@@ -341,7 +341,7 @@ extension ConfigurationKey {
             read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.outputKeeping(text) }),
     ]
 
-    /// For `mesh apply` alone.
+    /// The keys that only `mesh apply` uses.
     private static let keeping: [ConfigurationKey] = [
         .single(
             "health", \.health, form: .health, .ofKeeping, example: "http://localhost:8080/health",

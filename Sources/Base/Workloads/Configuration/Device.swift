@@ -1,11 +1,12 @@
-// A device of the host that a workload gets, as docker's `--device` names it.
+// A host device that is passed to a workload, in the syntax of Docker's `--device`.
 
 import Primitives
 
 package enum Device: Hashable, Sendable {
-    /// `/dev/ttyUSB0:/dev/modem:rw`: a device's file, or a directory of them.
+    /// A device file, or a directory of device files, such as `/dev/ttyUSB0:/dev/modem:rw`.
     case path(String, target: String, permissions: String)
-    /// `nvidia.com/gpu=all`: one that a CDI file describes. The kind `gpu` is that of any vendor.
+    /// A device that a Container Device Interface (CDI) file describes, such as `nvidia.com/gpu=all`. The kind `gpu` matches any
+    /// vendor.
     case described(kind: String, name: String)
 
     package init(parsing text: String) throws(ConfigurationError) {
@@ -27,7 +28,8 @@ package enum Device: Hashable, Sendable {
                 == true
         }
         let permissions = endsInPermissions(text) ? parts.removeLast() : "rwm"
-        // Names below /dev/disk/by-path and /dev/serial/by-path have colons of their own.
+        // Split only at a colon that precedes an absolute path, because names in /dev/disk/by-path and /dev/serial/by-path
+        // contain colons.
         let split = parts.indices.dropFirst().first { parts[$0].hasPrefix("/") } ?? parts.count
         let source = parts[..<split].joined(separator: ":")
         let target = parts[split...].joined(separator: ":")
@@ -49,7 +51,7 @@ package enum Device: Hashable, Sendable {
         return path + (target == path ? "" : ":" + target) + (permissions == "rwm" ? "" : ":" + permissions)
     }
 
-    /// The device that a host must have: a whole path, or a CDI name.
+    /// The device that a host must have: its path on the host, or its CDI name.
     package var onHost: String {
         switch self {
         case .path(let path, _, _): path
@@ -57,15 +59,16 @@ package enum Device: Hashable, Sendable {
         }
     }
 
-    /// Whether a path of the host's stands for hardware, which may be unplugged and is never made.
+    /// Returns whether a host path refers to hardware, which may be unplugged and is never created by mesh.
     package static func isHardware(_ path: String) -> Bool {
         path.hasPrefix("/dev/") && !path.hasPrefix("/dev/shm/")
     }
 }
 
-/// A program's requirements for some devices, from CDI files. `mesh` reads those files for the launcher and the runner.
+/// The container changes that a set of devices requires, according to their CDI files. `mesh` reads those files for the launcher
+/// and the runner.
 package struct DeviceEdits: Hashable, Sendable {
-    /// The hidden command of `mesh` that takes CDI names and writes this.
+    /// The hidden `mesh` subcommand that takes CDI names and outputs the encoded edits.
     package static let subcommand = "device-edits"
 
     package struct Mount: Hashable, Sendable {
@@ -79,19 +82,19 @@ package struct DeviceEdits: Hashable, Sendable {
     }
 
     package var nodes: [Mount] = []
-    /// The driver's libraries and tools.
+    /// The read-only mounts of the driver's libraries and tools.
     package var readOnlyMounts: [Mount] = []
     package var writableMounts: [Mount] = []
-    /// Symbolic links in the image; `source` is what a link holds.
+    /// The symbolic links to create in the image. `source` is the path that a link points to.
     package var links: [Mount] = []
-    /// `NAME=value`.
+    /// The environment variables to set, each as `NAME=value`.
     package var environment: [String] = []
-    /// Directories with the driver's libraries that a loader doesn't search by itself.
+    /// The directories with driver libraries that the dynamic loader doesn't search by default.
     package var libraryDirectories: [String] = []
     package var groups: [UInt32] = []
-    /// Requests of the files that mesh doesn't carry out.
+    /// Descriptions of the CDI files' requests that mesh doesn't carry out.
     package var notes: [String] = []
-    /// Why the devices are unavailable here, and what to do; empty where they are available.
+    /// Why the devices are unavailable on this host, and what to do about it; empty if they are available.
     package var failure = ""
 
     package init() {}

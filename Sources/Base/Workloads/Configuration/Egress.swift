@@ -1,13 +1,13 @@
-// A line of `egress`: where a workload may go outside the mesh.
+// An entry of `egress`: a destination outside the mesh that a workload may connect to.
 
 import Primitives
 
 extension WorkloadConfiguration {
     package struct Egress: Hashable, Sendable {
         package enum Destination: Hashable, Sendable {
-            /// A name, or one address, in lower case.
+            /// A host name or a single address, in lower case.
             case host(String)
-            /// More than one address.
+            /// A set of several addresses, such as a network.
             case addresses(EgressAddresses)
         }
 
@@ -27,7 +27,7 @@ extension WorkloadConfiguration {
             return nil
         }
 
-        /// As in the config file.
+        /// The entry as written in the config file.
         package var spelling: String {
             let target =
                 switch destination {
@@ -41,8 +41,8 @@ extension WorkloadConfiguration {
 
 // MARK: - Canonical form
 
-/// A single host and port is encoded as a pair. All other lines go in a separate list, each with its index among the lines.
-/// Earlier versions skip that list, and so deny what they don't know.
+/// The canonical encoding of egress entries. A single host and port is encoded as a pair. All other entries go in a separate
+/// list, each with its original index. Earlier versions skip that list, and so deny the destinations that they don't understand.
 extension WorkloadConfiguration.Egress {
     private var pair: CBOR? {
         guard let host, ports.count == 1 else { return nil }

@@ -3,26 +3,26 @@
 import Identity
 import Primitives
 
-/// An address's scope, according to the host's kernel.
+/// An address's relation to this host, according to the host's kernel.
 package enum AddressScope: Hashable, Sendable {
     /// An address of the host itself.
     case host
-    /// In a network that the host is in.
+    /// An address in a network that the host is directly attached to.
     case link
     case elsewhere
 }
 
 package enum EgressAddresses: Hashable, Sendable, CustomStringConvertible {
-    /// A network; or, with all of its bits, one address.
+    /// A network, or a single address if the prefix has its full length.
     case network(IPNetwork)
-    /// The private networks that the host is in.
+    /// The private networks that the host is directly attached to.
     case lan
-    /// All but the host itself, its links and private addresses.
+    /// All public addresses, which excludes the host itself, its attached networks and private addresses.
     case outside
 
     package init(_ address: IPAddress) { self = .network(IPNetwork(address, address.isIPv4 ? 32 : 128)) }
 
-    /// Nil for more than one address.
+    /// The only address in the set; nil if the set has several.
     package var single: IPAddress? {
         guard case .network(let network) = self, network.length == (network.address.isIPv4 ? 32 : 128) else {
             return nil
@@ -30,8 +30,8 @@ package enum EgressAddresses: Hashable, Sendable, CustomStringConvertible {
         return network.address
     }
 
-    /// Whether `address` is among these. A network never leads to the host itself, to what only the host may
-    /// ask, or inside the mesh: such an address has a line of its own, or none.
+    /// Returns whether the set contains `address`. A network never matches the host itself, addresses reserved for the host's own
+    /// use, or addresses inside the mesh; those need their own `egress` entry, if they can be allowed at all.
     package func contains(_ address: IPAddress, at scope: @autoclosure () -> AddressScope) -> Bool {
         if let single { return single == address }
         guard let number = address.v4.map(IPv4Address.init(number:)), !number.isForHostAlone else {
@@ -54,7 +54,7 @@ package enum EgressAddresses: Hashable, Sendable, CustomStringConvertible {
     }
 }
 
-/// Addresses outside, and the ports on which they may be reached, by TCP and UDP.
+/// A set of external addresses, and the TCP and UDP ports on which they may be reached.
 package struct EgressRange: Hashable, Comparable, Sendable, CustomStringConvertible {
     package var addresses: EgressAddresses
     package var ports: ClosedRange<UInt16>
@@ -68,7 +68,7 @@ package struct EgressRange: Hashable, Comparable, Sendable, CustomStringConverti
         self.init(EgressAddresses(endpoint.address), endpoint.port...endpoint.port)
     }
 
-    /// Nil for more than one address and one port.
+    /// The only endpoint in the range; nil if the range has several addresses or several ports.
     package var endpoint: Endpoint? {
         guard ports.count == 1, let address = addresses.single else { return nil }
         return Endpoint(address, ports.lowerBound)
@@ -88,6 +88,6 @@ package struct EgressRange: Hashable, Comparable, Sendable, CustomStringConverti
 extension ClosedRange<UInt16> {
     package static var allPorts: ClosedRange<UInt16> { 1...65_535 }
 
-    /// `443` or `8000-8100`.
+    /// The range as text, such as `443` or `8000-8100`.
     package var spelledPorts: String { count == 1 ? "\(lowerBound)" : "\(lowerBound)-\(upperBound)" }
 }

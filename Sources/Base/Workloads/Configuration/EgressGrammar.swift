@@ -1,13 +1,13 @@
-// Where a workload may go outside the mesh, as text.
+// Parses `egress` entries: the destinations outside the mesh that a workload may connect to.
 
 import Identity
 import Primitives
 
 extension WorkloadConfiguration.Egress {
-    /// `public`, `lan`, a network, a name or an address; then, after a colon, a port, a range of them, or `*`.
-    /// Without these it is all ports. Also a URL that says no more than a host and a port.
+    /// Parses a destination (`public`, `lan`, a network, a name or an address), optionally followed by a colon and a port, a port
+    /// range or `*`. The default is all ports. Also accepts a URL that has only a host and a port.
     ///
-    /// A host on one port that could never have an effect is read all the same: `futility` tells of it.
+    /// A single host and port that can never match is still accepted, and `futility` reports it.
     package init(parsing text: String) throws(ConfigurationError) {
         let url = try WebAddress(parsing: text)?.endpoint
         let plain = (url ?? text).lowercased()
@@ -21,7 +21,8 @@ extension WorkloadConfiguration.Egress {
         }
         let destination = try WorkloadConfiguration.Egress.destination(name, in: text)
         self.init(destination, ports ?? .allPorts)
-        // Lines that earlier releases accepted are reported elsewhere, so that their workloads still launch.
+        // Reject an unreachable host only with several ports. Single-port entries, which earlier releases accepted, get a warning
+        // elsewhere, so that their workloads still launch.
         if let host, self.ports.count > 1,
             let error = WorkloadConfiguration.Egress.obstacle(to: host, in: text)
         {
@@ -86,7 +87,7 @@ extension WorkloadConfiguration.Egress {
         return .addresses(.network(network))
     }
 
-    /// The host's own, link-local, mesh and reserved networks.
+    /// The networks that an `egress` network can never allow: the host's own, link-local, mesh and reserved addresses.
     private static let closed = [
         (0x0000_0000, 8), (0x7F00_0000, 8), (0xA9FE_0000, 16), (0xC612_0000, 15), (0xE000_0000, 3),
     ].map { IPNetwork(IPAddress(v4: $0), $1) }
@@ -99,7 +100,7 @@ extension WorkloadConfiguration.Egress {
             fix: "write the host's name, or its IPv4 address")
     }
 
-    /// An IPv6 address or network without the brackets that would tell its port.
+    /// Returns an error if the text is an IPv6 address or network without the brackets that would separate it from a port.
     private static func obstacle(toV6 plain: String, in text: String) -> ConfigurationError? {
         guard let address = plain.split(separator: "/").first, NetworkLiteral.isIPv6(String(address)) else {
             return nil
@@ -107,7 +108,7 @@ extension WorkloadConfiguration.Egress {
         return obstacle(to: String(address), in: text)
     }
 
-    /// Why a host can't be reached, whatever the configuration says; nil where it may be.
+    /// Returns why a host is unreachable regardless of the configuration, or nil if it may be reachable.
     private static func obstacle(to host: String, in text: String) -> ConfigurationError? {
         if NetworkLiteral.isOfHostItself(host) {
             return ConfigurationError(
@@ -130,7 +131,7 @@ extension WorkloadConfiguration.Egress {
 }
 
 extension ConfigurationGrammar {
-    /// `443`, `8000-8100`, or `*` for all.
+    /// Parses a port range: `443`, `8000-8100`, or `*` for all ports.
     static func ports(_ text: String) throws(ConfigurationError) -> ClosedRange<UInt16> {
         if text == "*" { return .allPorts }
         let ends = text.split(separator: "-", omittingEmptySubsequences: false).map(String.init)
@@ -147,13 +148,13 @@ extension ConfigurationGrammar {
     }
 }
 
-/// A URL where a host and a port are wanted, as copied from a browser or a program's settings.
+/// A URL that was given in place of a host and a port, such as one copied from a browser or a program's settings.
 struct WebAddress {
     private let scheme: String
-    /// A host, and perhaps its port.
+    /// The URL's host, with its port if it has one.
     private let authority: String
 
-    /// Nil if the text isn't a URL. A URL with more than a host and a port is refused, since the rest wouldn't be enforced.
+    /// Returns nil if the text isn't a URL. Throws if the URL has more than a host and a port, because the rest wouldn't be enforced.
     init?(parsing text: String) throws(ConfigurationError) {
         guard let mark = text.range(ofFirst: "://"), !text.hasPrefix("spiffe://") else { return nil }
         scheme = text[..<mark.lowerBound].lowercased()
@@ -168,7 +169,7 @@ struct WebAddress {
         }
     }
 
-    /// `host:port`, by the scheme's own port where the URL has none.
+    /// The URL as `host:port`, with the scheme's default port if the URL has none and that default is known.
     var endpoint: String {
         let ports = ["http": 80, "ws": 80, "https": 443, "wss": 443]
         let hasPort = authority.last != "]" && authority.contains(":")
@@ -176,6 +177,6 @@ struct WebAddress {
         return "\(authority):\(port)"
     }
 
-    /// A workload's name, and the port where the URL has one: `web.mesh:8080`.
+    /// The URL as a workload's name, with the port if the URL has one, such as `web.mesh:8080`.
     var callee: String { authority }
 }

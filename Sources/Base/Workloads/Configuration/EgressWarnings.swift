@@ -1,11 +1,11 @@
-// Lines of `egress` that can't have an effect, and why. They are reported and not refused at a launch, which the other
-// lines may well serve.
+// Warnings about `egress` entries that can't have an effect. They don't fail the launch, because the other entries may be all
+// that it needs.
 
 import Identity
 import Primitives
 
 extension WorkloadConfiguration.Egress {
-    /// The reason why this line can never match an address, or nil if it can.
+    /// The reason why this entry can never match an address, or nil if it can.
     package var futility: ConfigurationError? {
         guard let host else { return nil }
         guard !NetworkLiteral.isOfHostItself(host) else {

@@ -3,21 +3,23 @@
 import Identity
 import Primitives
 
-/// How `serves` declares an inspected port. Both accept HTTP/1 and HTTP/2, because many programs serve the two on one port.
+/// The protocol with which `serves` declares a port whose requests are inspected. Both values accept HTTP/1 and HTTP/2, because
+/// many programs serve the two on one port.
 package enum HTTPProtocol: String, Sendable {
     case http, grpc
 }
 
 extension WorkloadName {
-    /// The name of all clients outside the mesh.
+    /// The pseudo-workload name that stands for all clients outside the mesh.
     package static let outsideClients: WorkloadName = try! WorkloadName(namespace: "outside", name: "clients")
 }
 
 extension WorkloadConfiguration {
-    /// The program's ports whose requests are inspected. They are fixed while it runs.
+    /// The program's ports whose requests are inspected. They can't change while it runs.
     package var httpProgramPorts: Set<UInt16> { Set(httpPorts.keys.map { programPort(of: $0).port }) }
 
-    /// The program's port decides, so that a second served port that leads there can't bypass the rules.
+    /// Returns a served port's HTTP protocol, or nil if it has none. The program's port behind it decides, so that a second
+    /// served port that maps there can't bypass the request rules.
     package func httpProtocol(of port: ServicePort) -> HTTPProtocol? {
         guard !httpPorts.isEmpty, port.protocol == .tcp else { return nil }
         return httpPorts[port] ?? httpPort(leadingTo: programPort(of: port).port).flatMap { httpPorts[$0] }
@@ -30,13 +32,13 @@ extension WorkloadConfiguration {
         portsBalancedByConnection.contains { programPort(of: $0) == programPort(of: port) }
     }
 
-    /// Whether releases up to fbf1f80b can't read this config, although they know HTTP ports.
+    /// Whether this config uses HTTP syntax that builds up to commit fbf1f80b can't read, although they support HTTP ports.
     package var needsWideSyntax: Bool {
         !portsBalancedByConnection.isEmpty
             || accepts.contains { $0.requests.contains(where: \.needsWideSyntax) }
     }
 
-    /// Reads the value of `balance` for a port of `serves`.
+    /// Parses and stores the value of `balance` for a port of `serves`.
     package mutating func setBalancing(_ text: String, of port: ServicePort) throws(ConfigurationError) {
         guard httpPorts[port] != nil else {
             throw ConfigurationError(
@@ -51,37 +53,39 @@ extension WorkloadConfiguration {
         }
     }
 
-    /// The declared HTTP port that leads to this port of the program.
+    /// Returns the served HTTP port that maps to the program's port `target`, if there is one.
     package func httpPort(leadingTo target: UInt16) -> ServicePort? {
         httpPorts.keys.filter { programPort(of: $0).port == target }.min()
     }
 
-    /// The protocol as `serves` spells it.
+    /// Returns the port's protocol name as written in `serves`.
     func protocolName(of port: ServicePort) -> String {
         httpPorts[port]?.rawValue ?? "\(port.protocol)"
     }
 
-    /// Whether an entry lets the caller connect. Request rules open no port on which they can't be enforced.
+    /// Returns whether an `accepts` entry lets the caller connect. An entry with request rules doesn't open ports on which they
+    /// can't be enforced.
     package func admits(_ caller: WorkloadName, to port: ServicePort, by accept: Accept) -> Bool {
         accept.from.matches(caller) && (accept.ports.isEmpty || accept.ports.contains(port.port))
             && (accept.requests.isEmpty || isHTTP(port))
     }
 
-    /// The requests that a caller may send to an HTTP port; nil for any request.
+    /// Returns the rules for the requests that a caller may send to an HTTP port, or nil if any request is allowed.
     package func requestRules(for caller: WorkloadName, at port: ServicePort) -> [RequestRule]? {
         guard caller != workload else { return nil }
         guard WayIn(from: caller, to: workload, isMarkedOutside: false).isOutside else {
             let entries: [Accept] = accepts.filter { admits(caller, to: port, by: $0) }
             return entries.contains { $0.requests.isEmpty } ? nil : entries.flatMap(\.requests)
         }
-        // `mesh apply` adds unrestricted entries for the gateway and the sites, which must not override these rules.
+        // For outside clients, use only entries with request rules, because `mesh apply` adds unrestricted entries for the
+        // gateway and the sites.
         let rules: [RequestRule] = entries(covering: port).filter {
             $0.from.matches(.outsideClients) || $0.from.matches(caller)
         }.flatMap(\.requests)
         return rules.isEmpty ? nil : rules
     }
 
-    /// The entries for any served port that leads to the same port of the program.
+    /// Returns the `accepts` entries that apply to any served port that maps to the same program port as `port`.
     private func entries(covering port: ServicePort) -> [Accept] {
         accepts.filter {
             $0.ports.isEmpty
@@ -91,7 +95,8 @@ extension WorkloadConfiguration {
 
     // MARK: Checks
 
-    /// The HTTP port that a published port or a site reaches. Its target names the program's port, or through a gateway a served port.
+    /// Returns the HTTP port that a published port or a site reaches. `target` is either the program's port or, through a
+    /// gateway, a served port.
     private func httpPort(reachedBy target: UInt16) -> ServicePort? {
         httpPort(leadingTo: target) ?? httpPort(leadingTo: programPort(of: ServicePort(target, .tcp)).port)
     }
@@ -160,7 +165,7 @@ extension WorkloadConfiguration {
 }
 
 extension ConfigurationKey {
-    /// The same key, whose flag may be repeated for one caller to add request rules.
+    /// Returns a copy of this key whose flag may be repeated for one caller, to add more request rules.
     func withRequests() -> ConfigurationKey {
         ConfigurationKey(
             name: name, form: form, change: change, flag: flag, example: example, explanation: explanation,
@@ -179,8 +184,8 @@ extension ConfigurationKey {
 
 // MARK: - Canonical form
 
-// Earlier releases skip unknown keys, but check the length of these rows. They therefore refuse a config with HTTP ports,
-// instead of running it without its rules.
+// Earlier releases skip unknown keys, but check the length of these arrays. They therefore reject a config with HTTP ports,
+// instead of running it without its request rules.
 
 extension WorkloadConfiguration {
     func row(of port: ServicePort) -> CBOR {
@@ -218,7 +223,7 @@ extension WorkloadConfiguration.Accept {
         try row.require(row.count == (requests.isEmpty ? 2 : 3))
     }
 
-    /// An entry with rules, in the form of a flag.
+    /// The entry and its request rules, in the syntax of the command-line flag.
     var spellingWithRequests: String {
         "\(from)" + (ports.isEmpty ? "" : ":" + ports.map(String.init).joined(separator: ",")) + "="
             + requests.map(\.description).joined(separator: ", ")

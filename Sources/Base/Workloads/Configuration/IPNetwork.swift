@@ -1,11 +1,11 @@
-// A range of addresses, as `192.0.2.0/24`, and addresses of either family as people write them.
+// IP networks such as `192.0.2.0/24`, and parsing of IPv4 and IPv6 address literals.
 
 import Identity
 import Primitives
 
 package struct IPNetwork: Hashable, Sendable, CustomStringConvertible {
     package let address: IPAddress
-    /// Bits that all its addresses share with `address`.
+    /// The prefix length: the number of leading bits that all of the network's addresses share with `address`.
     package let length: UInt8
 
     package init(_ address: IPAddress, _ length: UInt8) {
@@ -13,7 +13,7 @@ package struct IPNetwork: Hashable, Sendable, CustomStringConvertible {
         self.length = length
     }
 
-    /// `192.0.2.0/24`, or one address.
+    /// Parses a network such as `192.0.2.0/24`, or a single address.
     package init(parsing text: String) throws(ConfigurationError) {
         let parts = text.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
         guard parts.count <= 2, let address = IPAddress(literal: parts[0]) else {
@@ -61,7 +61,7 @@ package struct IPNetwork: Hashable, Sendable, CustomStringConvertible {
 }
 
 extension IPAddress {
-    /// `192.0.2.7`, `2001:db8::7` or `[2001:db8::7]`; nil for anything else.
+    /// Parses `192.0.2.7`, `2001:db8::7` or `[2001:db8::7]`. Returns nil for anything else.
     package init?(literal text: String) {
         var text = text
         if text.hasPrefix("["), text.hasSuffix("]") { text = String(text.dropFirst().dropLast()) }
@@ -70,7 +70,7 @@ extension IPAddress {
             return
         }
         guard NetworkLiteral.isIPv6(text), let address = IPAddress(groups: text) else { return nil }
-        // An IPv4 address inside an IPv6 one is that IPv4 address.
+        // Convert an IPv4-mapped IPv6 address to IPv4.
         if address.high == 0, address.low >> 32 == 0xFFFF {
             self.init(v4: UInt32(truncatingIfNeeded: address.low))
         } else {
@@ -86,7 +86,7 @@ extension IPAddress {
         for (index, part) in parts.enumerated() {
             var bytes: [UInt8] = []
             if part.isEmpty {
-                // The gap; a colon at either end of the text makes an empty part of its own.
+                // An empty part marks the `::` gap. Ignore one at either end, which a leading or trailing colon produces.
                 if index > 0, index < parts.count - 1 { after = after ?? [] }
                 continue
             } else if let number = UInt16(part, radix: 16) {

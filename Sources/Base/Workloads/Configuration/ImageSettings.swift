@@ -3,13 +3,13 @@
 import Primitives
 
 package struct ImageSettings: Hashable, Sendable {
-    /// `nginx:1.27`; empty where the program is one of the host's.
+    /// The image reference, such as `nginx:1.27`; empty if the program runs directly on the host.
     package var name = ""
     /// Overrides the image's entrypoint; `[""]` clears it. If unset, `command` is passed to the image's entrypoint.
     package var entrypoint: [String] = []
-    /// `NAME=value`, for the program.
+    /// The program's environment variables, each as `NAME=value`.
     package var environment: [String] = []
-    /// The working directory; empty for the image's directory, or the launcher's.
+    /// The working directory; empty to use the image's, or else the launcher's.
     package var directory = ""
     package var volumes: [Volume] = []
     package var devices: [Device] = []
@@ -19,32 +19,33 @@ package struct ImageSettings: Hashable, Sendable {
     package var capabilities: [String] = []
     /// Whether the program's file tree is read-only, except for its volumes.
     package var isReadOnly = false
-    /// The signal by which the program is asked to end; empty for the image's, or SIGTERM.
+    /// The signal that asks the program to stop; empty to use the image's stop signal, or else SIGTERM.
     package var stopSignal = ""
 
     package init() {}
 }
 
-/// A mount in an image's tree: `data:/var/lib/data`, `/srv/www:/www:ro`, `memory:/run` or `memory/cache:/cache`.
+/// A mount in an image's file tree: `data:/var/lib/data`, `/srv/www:/www:ro`, `memory:/run` or `memory/cache:/cache`.
 package struct Volume: Hashable, Sendable {
     package enum Source: Hashable, Sendable {
-        /// A directory that mesh keeps for the workload's namespace.
+        /// A named volume: a directory that mesh stores for the workload's namespace.
         case named(String)
         /// A directory or file of the host. A relative path starts at the launcher's working directory.
         case path(String)
-        /// In memory, and gone with the workload; its size in bytes, or 0 for half of the host's memory.
+        /// An in-memory volume, which is deleted when the workload exits. The value is its size in bytes, or 0 for half of the
+        /// host's memory.
         case memory(UInt64)
     }
 
     package var source: Source
     package var target: String
     package var isReadOnly: Bool
-    /// For a volume in memory: the name by which several programs of the workload share it.
+    /// The name under which several programs of the workload share an in-memory volume; empty if it isn't shared.
     package var sharing = ""
-    /// For a writable directory of the host: whether later mounts below it appear, as with docker's `rslave`.
+    /// Whether later host mounts below a writable host directory appear in the volume, as with Docker's `rslave`.
     package let followsHost: Bool
 
-    /// The options that stand for `rslave` in configs and orders. Earlier releases refuse that word, and ignore these.
+    /// The options that encode `rslave` in configs and deployment orders. Earlier releases reject `rslave`, but ignore these options.
     fileprivate static let followingOptions: String = "rbind,consistent"
 
     /// - Parameter followsHost: has no effect on a read-only volume, since the kernel would add later mounts as writable.
@@ -59,7 +60,7 @@ package struct Volume: Hashable, Sendable {
         let place =
             switch source {
             case .named(let name): "\(name):\(target)"
-            // Without `./`, a relative path could be confused with a volume's name.
+            // Prefix a relative path with `./`, so that it isn't mistaken for a volume's name.
             case .path(let path):
                 "\(path.hasPrefix("/") || path.hasPrefix(".") ? path : "./" + path):\(target)"
             case .memory: "memory\(sharing.isEmpty ? "" : "/" + sharing):\(target)"
@@ -72,7 +73,8 @@ package struct Volume: Hashable, Sendable {
 }
 
 extension Volume {
-    /// A shared directory that lies on the disk: `memory/disk.cache:/cache`. Earlier releases keep it in memory.
+    /// The kinds of shared scratch directory that are stored on disk, such as `memory/disk.cache:/cache`. Earlier releases store
+    /// them in memory.
     package enum Scratch: String, CaseIterable, Sendable {
         /// The directory survives exits of an instance's program, until the program's image, command or variables change.
         case ofInstance = "disk."
@@ -80,12 +82,13 @@ extension Volume {
         case ofLaunch = "disk-once."
     }
 
-    /// Nil for any other volume.
+    /// The volume's kind of on-disk scratch directory; nil if it isn't one.
     package var scratch: Scratch? { Scratch.allCases.first { sharing.hasPrefix($0.rawValue) } }
 }
 
 extension ConfigurationGrammar {
-    /// `SOURCE:TARGET`, and after another colon docker's options: `ro`, `rslave`, and those that change nothing here.
+    /// Parses `SOURCE:TARGET`, optionally followed by a colon and Docker's options: `ro`, `rslave`, `size=`, and others that have
+    /// no effect here.
     package static func volume(_ text: String) throws(ConfigurationError) -> Volume {
         let fix =
             "write NAME:/DIR, /HOST/DIR:/DIR or memory:/DIR, and append :ro for read-only"
@@ -136,7 +139,7 @@ extension ConfigurationGrammar {
         return Volume(.named(try volumeName(source)), at: target, isReadOnly: isReadOnly)
     }
 
-    /// An absolute path without `.` and `..`, other than the root.
+    /// Validates and normalizes a mount target: an absolute path other than `/`, without `.` or `..`.
     package static func volumeTarget(_ text: String) throws(ConfigurationError) -> String {
         let parts = text.split(separator: "/").map(String.init)
         guard text.hasPrefix("/"), !parts.isEmpty, !parts.contains("."), !parts.contains(".."),
@@ -170,7 +173,7 @@ extension ConfigurationGrammar {
         return text
     }
 
-    /// `NAME=value`.
+    /// Validates an environment variable of the form `NAME=value`.
     package static func variable(_ text: String) throws(ConfigurationError) -> String {
         guard let end = text.firstIndex(of: "="), end > text.startIndex, !text.utf8.contains(0) else {
             throw ConfigurationError(
@@ -179,7 +182,7 @@ extension ConfigurationGrammar {
         return text
     }
 
-    /// `NET_ADMIN`, `CAP_NET_ADMIN`, `-CHOWN` or `ALL`.
+    /// Parses and normalizes a capability: `NET_ADMIN`, `CAP_NET_ADMIN`, `-CHOWN` or `ALL`.
     package static func capability(_ text: String) throws(ConfigurationError) -> String {
         let upper = text.uppercased()
         let isTaken = upper.hasPrefix("-")
@@ -194,7 +197,7 @@ extension ConfigurationGrammar {
         return (isTaken ? "-" : "") + name
     }
 
-    /// `SIGQUIT`, `quit` or `3`.
+    /// Parses a signal written as `SIGQUIT`, `quit` or `3`, and returns its `SIG…` name.
     package static func stopSignal(_ text: String) throws(ConfigurationError) -> String {
         let upper = text.uppercased()
         let name = upper.hasPrefix("SIG") ? String(upper.dropFirst(3)) : upper
@@ -209,7 +212,7 @@ extension ConfigurationGrammar {
         return "SIG" + name
     }
 
-    /// `RTMIN+3`, by which systemd is asked to end.
+    /// Returns whether `name` is a real-time signal such as `RTMIN+3`, which asks systemd to shut down.
     private static func isRealTimeSignal(_ name: String) -> Bool {
         name.hasPrefix("RTMIN+") && UInt8(name.dropFirst(6)).map { $0 <= 30 } == true
     }
@@ -226,7 +229,7 @@ extension ConfigurationGrammar {
 }
 
 extension ImageSettings {
-    /// Indexed by capability number.
+    /// The names of Linux capabilities, indexed by capability number.
     package static let capabilityNames = [
         "CHOWN", "DAC_OVERRIDE", "DAC_READ_SEARCH", "FOWNER", "FSETID", "KILL", "SETGID", "SETUID", "SETPCAP",
         "LINUX_IMMUTABLE", "NET_BIND_SERVICE", "NET_BROADCAST", "NET_ADMIN", "NET_RAW", "IPC_LOCK",
@@ -244,10 +247,10 @@ extension ImageSettings {
         "CONT": 18, "WINCH": 28, "PWR": 30,
     ]
 
-    /// The number of a signal's spelling; nil where there is none.
+    /// Returns the number of a named signal, or nil if the name is unknown.
     package static func signalNumber(_ text: String) -> Int32? {
         let name = text.hasPrefix("SIG") ? String(text.dropFirst(3)) : text
-        // The first two real-time signals are the C library's.
+        // SIGRTMIN is 34, because the C library reserves the first two real-time signals.
         if name.hasPrefix("RTMIN+") { return Int32(name.dropFirst(6)).map { 34 + $0 } }
         return signals[name]
     }

@@ -1,4 +1,4 @@
-// `names:`: a workload's aliases for others, besides their names in the mesh.
+// An entry of `names`: a DNS alias that a workload can use in addition to the names in the mesh.
 
 import Identity
 import Primitives
@@ -6,15 +6,15 @@ import Primitives
 package struct KnownName: Hashable, Sendable {
     package enum Target: Hashable, Sendable {
         case workload(WorkloadName)
-        /// A literal address, which `egress` has to let through.
+        /// A literal address, which `egress` has to allow.
         case address(String)
         /// A host name outside the mesh, which `egress` has to allow, too.
         case host(String)
-        /// The answer to SRV queries.
+        /// A host and port, which are returned in answers to SRV queries.
         case service(String, port: UInt16)
     }
 
-    /// Lower case, without a last dot.
+    /// The alias, in lower case and without a trailing dot.
     package var name: String
     package var target: Target
 
@@ -33,7 +33,7 @@ package struct KnownName: Hashable, Sendable {
 }
 
 extension ConfigurationGrammar {
-    /// `database=db`, `database=shop/db`, `printer=192.0.2.7` or `mail=mail.example.com`.
+    /// Parses an alias: `database=db`, `database=shop/db`, `printer=192.0.2.7` or `mail=mail.example.com`.
     package static func knownName(_ text: String, namespace: String) throws(ConfigurationError) -> KnownName {
         guard let end = text.firstIndex(of: "=") else {
             throw ConfigurationError("the alias \"\(text)\" has no target", fix: "write {database: db}")

@@ -1,5 +1,5 @@
-// The flags that mesh-launch got besides the config file. They are stored in the instance's directory, so that a reload can apply
-// them over the file again.
+// The configuration flags that were passed to mesh-launch in addition to the config file. They are stored in the instance's
+// directory, so that a reload can apply them over the file again.
 
 import Identity
 import Primitives
@@ -7,20 +7,20 @@ import Primitives
 package struct LaunchFlags: Hashable, Sendable {
     /// The flags' values, applied to an empty configuration.
     @Boxed private var values: WorkloadConfiguration
-    /// The keys of one value that a flag gave.
+    /// The names of the single-valued keys that were set by a flag.
     private var given: Set<String> = []
     /// Whether a command followed `--`.
     package var givesCommand = false
 
     package init() { values = LaunchFlags.empty }
 
-    /// This configuration's name is never read.
+    /// An empty configuration, with a placeholder workload name that is never read.
     private static let empty = WorkloadConfiguration(
         workload: (try? WorkloadName(namespace: "default", name: "flags"))!)
 
     /// Parses and records a flag's value.
     ///
-    /// - Parameter key: one with a flag, other than the workload's name and namespace.
+    /// - Parameter key: a key that has a flag, other than the workload's name and namespace.
     package mutating func read(
         _ text: String, of key: ConfigurationKey, _ names: ConfigurationNames
     ) throws(ConfigurationError) {
@@ -28,16 +28,16 @@ package struct LaunchFlags: Hashable, Sendable {
         if !key.isList { given.insert(key.name) }
     }
 
-    /// Single values override the file's; lists extend the file's.
+    /// Applies the flags to a config file's configuration. Single values override the file's, and lists extend the file's.
     package func extend(_ configuration: inout WorkloadConfiguration) {
-        // Most launches have a file alone, and building the table of keys takes a millisecond.
+        // Return early without flags, because most launches have only a file and building the table of keys takes a millisecond.
         guard !given.isEmpty || values != LaunchFlags.empty else { return }
         for key in LaunchFlags.keys where key.isList || given.contains(key.name) {
             key.extend(values, &configuration)
         }
     }
 
-    /// The keys whose flags can stand beside a file.
+    /// The keys whose flags can be combined with a config file.
     private static var keys: [ConfigurationKey] {
         ConfigurationKey.all.filter { $0.flag != nil && $0.form != .workload && $0.form != .namespace }
     }
@@ -48,7 +48,7 @@ package struct LaunchFlags: Hashable, Sendable {
 extension LaunchFlags {
     private static let command = "command"
 
-    /// The flags over an empty configuration, and which of its single values they gave.
+    /// Encodes the flags as a configuration, plus the names of the single-valued keys that they set.
     package func encoded(of workload: WorkloadName) -> [UInt8] {
         var values = values
         values.workload = workload

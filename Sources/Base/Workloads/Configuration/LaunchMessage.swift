@@ -1,146 +1,148 @@
-// The messages between launcher and sidecar, over the SOCK_SEQPACKET socket that the sidecar finds as descriptor 3. One message a
-// packet; descriptors ride beside it (SCM_RIGHTS).
+// The messages between launcher and sidecar, over the SOCK_SEQPACKET socket that the sidecar inherits as descriptor 3. Each
+// packet holds one message, and descriptors are attached with SCM_RIGHTS.
 //
-// A launcher lives as long as its program, and its sidecars are those that are installed when they start. So either side may
-// be newer than the other, and passes over fields and messages that it doesn't know. The first release doesn't: it counts
-// the fields of messages 1 to 8, and its sidecar ends at a message that it doesn't know. So those eight keep the fields that
-// they have, and a launcher says what is new only to a sidecar that has said `speaks`.
+// A launcher lives as long as its program, and each sidecar runs the version that is installed when it starts. So either side may
+// be newer than the other, and ignores unknown fields and messages. The first release doesn't: it checks the field count of
+// messages 1 to 8, and its sidecar exits on an unknown message. So those eight messages never gain fields, and a launcher sends
+// newer messages only to a sidecar that has sent `speaks`.
 
 import Identity
 import Primitives
 
 /// The protocol level of a launcher or a sidecar. Each addition that matters to the other side raises it by one.
 package enum LaunchProtocolLevel {
-    /// `LauncherMessage.kept` and `.dials`, with what the sidecar says to them.
+    /// The level that adds `LauncherMessage.kept` and `.dials`, and the sidecar's corresponding messages.
     package static let keeping: UInt64 = 1
-    /// `LauncherMessage.leave` and `.port`, with what the sidecar says to them.
+    /// The level that adds `LauncherMessage.leave` and `.port`, and the sidecar's corresponding messages.
     package static let leaving: UInt64 = 2
-    /// `LauncherMessage.packets`, with what the sidecar says to it.
+    /// The level that adds `LauncherMessage.packets`, and the sidecar's reply to it.
     package static let judging: UInt64 = 3
-    /// `SidecarMessage.handsOver`.
+    /// The level that adds `SidecarMessage.handsOver`.
     package static let handingOver: UInt64 = 4
-    /// `SidecarMessage.draining` and `.undelivered`, and `LauncherMessage.stopDraining`.
+    /// The level that adds `SidecarMessage.draining` and `.undelivered`, and `LauncherMessage.stopDraining`.
     package static let draining: UInt64 = 5
-    /// `SidecarMessage.startHTTP`, also for a gateway that later hands over.
+    /// The level that adds `SidecarMessage.startHTTP`, including for a gateway that later hands over to a successor.
     package static let balancing: UInt64 = 6
-    /// The workload's network has routes for `SubstituteAddresses.baseV6`.
+    /// The level from which the workload's network has routes for `SubstituteAddresses.baseV6`.
     package static let substitutingIPv6: UInt64 = 7
     package static let own = substitutingIPv6
 
-    /// The value of a queued SIGTERM by which a runner asks a launcher to tell the callers first.
+    /// The value attached to a queued SIGTERM, with which a runner asks a launcher to notify the workload's callers before stopping it.
     package static let leaveValue = 0x6C65_6176
 }
 
-/// From the launcher to the sidecar.
+/// A message from the launcher to the sidecar.
 package enum LauncherMessage: Hashable, Sendable {
     /// The first message. The sidecar fetches its certificate while the namespaces are built.
     case start(SidecarStart)
-    /// The namespaces are ready. Descriptors beside it, in this order: W, M (veth only), TAP (where
-    /// `hasTAP`).
+    /// The network namespaces are ready. The attached descriptors are, in order: W (the workload's namespace), M (the sidecar's;
+    /// veth only), and the TAP device (if `hasTAP`).
     case network(SidecarNetwork)
-    /// Carries a socket of the host that `publish` names.
+    /// Carries the host socket for a port that `publish` lists.
     case published
-    /// The workload runs, under this process id of the host.
+    /// The workload is running, with this process id on the host.
     case workload(processID: Int32)
-    /// The workload has ended with this wait status, or never ran: close the flows and the records, exit.
+    /// The workload has exited with this wait status, or never ran. The sidecar must close its flows and records, and exit.
     case finish(waitStatus: Int32)
-    /// The answer to the sidecar's `speaks`.
+    /// The launcher's protocol level, in reply to the sidecar's `speaks`.
     case speaks(UInt64)
-    /// An attached descriptor that an earlier sidecar kept under this name. All such messages come before `network`.
+    /// Carries a descriptor that a previous sidecar saved under this name. All such messages precede `network`.
     case kept(String)
-    /// The workload's connections and datagrams that find no listener are held in M, and reported on the attached descriptor.
+    /// Carries a descriptor that reports the workload's connections and datagrams that found no listener. They are held in the
+    /// sidecar's network namespace (M).
     case dials
-    /// Pings, multicast and calls to the own address that find no listener are held in W, and reported on the attached
-    /// descriptor.
+    /// Carries a descriptor that reports pings, multicast, and calls to the workload's own address that found no listener. They
+    /// are held in the workload's network namespace (W).
     case packets
-    /// The program is about to get its stop signal: tell the callers, and say `left`.
+    /// The program is about to get its stop signal. The sidecar must notify the callers, and reply with `left`.
     case leave
-    /// The answer to `openPort`: 0 and the socket beside it, or an errno.
+    /// The reply to `openPort`: either a `failure` of 0 with the socket attached, or an errno.
     case port(Publication, failure: Int32)
-    /// Give up the bytes that haven't been delivered since `finish`, and exit.
+    /// Tells the sidecar to discard the bytes that it hasn't delivered since `finish`, and exit.
     case stopDraining
-    /// The instance's directory was removed and made again, so the sidecar's files and sockets are missing there.
+    /// The instance's directory was removed and created again, so the sidecar must recreate its files and sockets there.
     case rewriteFiles
-    /// A message of a newer launcher.
+    /// An unrecognized message from a newer launcher.
     case unknown
 }
 
-/// From the sidecar to the launcher.
+/// A message from the sidecar to the launcher.
 package enum SidecarMessage: Hashable, Sendable {
-    /// Certificate at hand, name service and listeners open: the workload may run.
+    /// The sidecar has its certificate, and its name service and listeners are open, so the workload may start.
     case ready
-    /// The sidecar can't serve this workload. The launcher prints the text and ends with 125.
+    /// The sidecar can't serve this workload. The launcher prints the text and exits with 125.
     case failed(String)
-    /// The certificate is due, and no node answers: start one.
+    /// Asks the launcher to start a node, because the sidecar needs a certificate and no node answers.
     case needsNode
-    /// Start the user-space stack, in place of one that runs. Descriptors beside it: the stack's end of its
-    /// channel, and its log. The sidecar itself may execute nothing.
+    /// Asks the launcher to start the user-space stack, replacing a running one, because the sidecar may not execute programs.
+    /// The stack's end of its channel, and its log, are attached.
     case startStack
-    /// End the user-space stack, whatever it is doing.
+    /// Asks the launcher to terminate the user-space stack unconditionally.
     case endStack
-    /// Start the process that runs scripts, in place of one that runs. Descriptors beside it: its end of its
-    /// channel, and its log.
+    /// Asks the launcher to start the process that runs scripts, replacing a running one. That process's end of its channel, and
+    /// its log, are attached.
     case startScripts
-    /// End the process that runs scripts, whatever it is doing.
+    /// Asks the launcher to terminate the process that runs scripts unconditionally.
     case endScripts
-    /// Start the state's process, in place of one that runs. Descriptors beside it: its end of its channel, its log,
-    /// the replica's directory, and the directory's lock.
+    /// Asks the launcher to start the state store's process, replacing a running one. That process's end of its channel, its log,
+    /// the replica's directory and the directory's lock are attached.
     case startState
-    /// End the state's process, whatever it is doing.
+    /// Asks the launcher to terminate the state store's process unconditionally.
     case endState
     /// Start the process that inspects HTTP requests, replacing a running one. Its channel and its log are attached.
     case startHTTP
-    /// The workload was refused something that a line of its configuration would allow: for the person at
-    /// the terminal, where there is one.
+    /// The workload was denied something that an entry in its configuration could allow. The text is for the user at the
+    /// terminal, if there is one.
     case refused(String)
-    /// The sidecar's `LaunchProtocolLevel`; sent first, and once.
+    /// The sidecar's `LaunchProtocolLevel`. Sent once, as the first message.
     case speaks(UInt64)
-    /// Keep the descriptor beside it for the next sidecar, should this one be killed.
+    /// Asks the launcher to save the attached descriptor under this name for the next sidecar, in case this one is killed.
     case keep(String)
-    /// The descriptor kept under this name is no longer needed.
+    /// The descriptor saved under this name is no longer needed.
     case release(String)
-    /// Let a held connection or datagram (`LauncherMessage.dials`) go on, by its number.
+    /// Releases the held connection or datagram with this number (see `LauncherMessage.dials`).
     case goOn(UInt32)
-    /// Let a packet that is held in W go on, or drop it.
+    /// Passes or drops a packet that is held in the workload's network namespace (W).
     case verdict(UInt32, passes: Bool)
-    /// All callers know that this instance leaves.
+    /// All callers have been notified that this instance is stopping.
     case left
-    /// A launch without a program needs the host's socket for this line of `publish`.
+    /// Requests the host socket for this `publish` entry, for a launch without a program.
     case openPort(Publication)
-    /// The sidecar needs only the sockets of these lines.
+    /// The sidecar now needs only the sockets of these `publish` entries.
     case keepPorts([Publication])
     /// A client of `mesh forward` wasn't served.
     case clientRefused
-    /// A gateway accepts no more clients, and ends with its last one. The next one is to start beside it.
+    /// A gateway has stopped accepting clients, and exits when its last client disconnects. The launcher should start its
+    /// successor alongside it.
     case handsOver
     /// The sidecar is still delivering this many bytes after `finish`, and holds nothing that a successor needs. Sent every second.
     case draining(bytes: UInt64)
     /// Some of the program's last bytes weren't delivered. The launcher prints the text.
     case undelivered(String)
-    /// A message of a newer sidecar.
+    /// An unrecognized message from a newer sidecar.
     case unknown
 }
 
 package struct SidecarStart: Hashable, Sendable {
-    /// Canonical form of the `WorkloadConfiguration`.
+    /// The canonical encoding of the `WorkloadConfiguration`.
     package var configuration: [UInt8]
     package var instance: InstanceID
-    /// 1 at first, one more for each replacement of a sidecar under its workload.
+    /// The sidecar's sequence number within the instance. It starts at 1, and increases each time that the sidecar is replaced.
     package var incarnation: UInt64
     package var runtimeDirectory: String
     package var stateDirectory: String
     package var configDirectory: String
-    /// SHA-256 of the executable, where the launcher could read it.
+    /// The SHA-256 digest of the workload's executable; nil if the launcher couldn't read it.
     package var executableDigest: [UInt8]?
     /// The executable's interpreter, if it is a script.
     package var interpreter: ScriptInterpreter?
-    /// The config file, for `mesh reload`; nil where only flags were given.
+    /// The path of the config file, for `mesh reload`; nil if only flags were given.
     package var configurationPath: String?
-    /// `--join`: another instance of the name may run beside this one with another config.
+    /// Whether this instance may run alongside an instance of the same name with a different config (`--join`).
     package var joins: Bool
-    /// `--log-stderr`.
+    /// Whether the sidecar logs to standard error instead of its log file (`--log-stderr`).
     package var logsToStandardError: Bool
-    /// Where mesh-sidecar lies, for its own child processes.
+    /// The path of the mesh-sidecar executable, which also runs the sidecar's child processes.
     package var executable: String
 
     package init(
@@ -165,10 +167,10 @@ package struct SidecarStart: Hashable, Sendable {
 }
 
 package struct SidecarNetwork: Hashable, Sendable {
-    /// `veth` or `slirp`, never `auto`.
+    /// The chosen datapath: `veth` or `slirp`, never `auto`.
     package var datapath: WorkloadConfiguration.Datapath
     package var hasTAP: Bool
-    /// Both namespaces speak IPv6; on `veth` only.
+    /// Whether both network namespaces have IPv6, which is possible only with `veth`.
     package var hasIPv6: Bool
     package init(datapath: WorkloadConfiguration.Datapath, hasTAP: Bool, hasIPv6: Bool) {
         self.datapath = datapath
@@ -180,7 +182,7 @@ package struct SidecarNetwork: Hashable, Sendable {
 /// How the user-space stack's process is started: `mesh-sidecar userland-stack DATAPATH ADDRESS`.
 package enum StackLaunch {
     package static let library = "libslirp.so.0"
-    /// The stack ends with this code if it can't load the library: EX_UNAVAILABLE.
+    /// The stack's exit code if it can't load the library (EX_UNAVAILABLE).
     package static let missingLibraryCode: Int32 = 69
     package static let subcommand = "userland-stack"
     package static let channelDescriptor: Int32 = 3
@@ -199,17 +201,18 @@ package enum HTTPLaunch {
     package static let channelDescriptor: Int32 = 3
 }
 
-/// How the state's process is started: `mesh-sidecar state`.
+/// How the state store's process is started: `mesh-sidecar state`.
 package enum StateLaunch {
     package static let subcommand = "state"
     package static let channelDescriptor: Int32 = 3
     package static let directoryDescriptor: Int32 = 4
     package static let lockDescriptor: Int32 = 5
-    /// An empty frame that the launcher writes to the channel. An earlier launcher closes the channel without it.
+    /// An empty frame that the launcher writes to the channel as an acknowledgement. Launchers of earlier releases close the
+    /// channel without it.
     package static let receipt: [UInt8] = [0, 0, 0, 0]
 }
 
-// MARK: - Encoding: an array of kind and fields
+// MARK: - Encoding as an array of the message kind and its fields
 
 extension LauncherMessage {
     package func encoded() -> [UInt8] {

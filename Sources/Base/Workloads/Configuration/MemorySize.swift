@@ -1,12 +1,12 @@
-// Amounts of memory, as people write them for docker, Kubernetes and Redis.
+// Parses amounts of memory in the notations of Docker, Kubernetes and Redis.
 
 import Primitives
 
 extension ConfigurationGrammar {
-    /// A count of bytes: `268435456`, `256MiB`, `256MB`, `256m`, `0.25 GiB`.
+    /// Parses the state store's memory limit in bytes: `268435456`, `256MiB`, `256MB`, `256m` or `0.25 GiB`.
     ///
-    /// Units are docker's: in any letter case, with or without `i` and `b`, and each 1,024 of the one before.
-    /// (`mb` is that in Redis, too; its `m` alone is a million.)
+    /// Units follow Docker: they are powers of 1,024, in any letter case, with or without `i` and `b`. (Redis reads `mb` the same
+    /// way, but `m` alone as a million.)
     package static func memory(_ text: String) throws(ConfigurationError) -> UInt64 {
         let fix = "use a size of at least 1MiB, such as 256MiB"
         guard let bytes = bytes(text) else {
@@ -23,7 +23,7 @@ extension ConfigurationGrammar {
         return UInt64(bytes)
     }
 
-    /// A count with or without a unit; nil for anything else.
+    /// Parses a number of bytes with an optional unit. Returns nil if the text is invalid.
     package static func bytes(_ text: String) -> Double? {
         let isDigit = { (byte: UInt8) in (UInt8(ascii: "0")...UInt8(ascii: "9")).contains(byte) }
         let number = text.utf8.prefix { isDigit($0) || $0 == UInt8(ascii: ".") }
@@ -43,9 +43,9 @@ extension ConfigurationGrammar {
 }
 
 extension Limits {
-    /// How much longer a launch takes to end while its state finishes a large change.
+    /// The extra time that a launch may take to exit while its state store finishes a large change.
     package static let stateClosingDuration = MonotonicTime.Duration.seconds(60)
-    /// The bounds of a state's memory, in bytes.
+    /// The bounds of a state store's memory limit, in bytes.
     package static let stateMemoryMinimum: UInt64 = 1 << 20
     package static let stateMemoryMaximum: UInt64 = 1 << 60
 }

@@ -1,20 +1,19 @@
-// The paths of mesh's files. Pure: from a user id and the environment to directory names.
+// The paths of mesh's files, computed as a pure function of a user id and the environment.
 
 import Identity
 import Primitives
 
-/// The directories of one user's mesh. Sockets are short-lived and lie in `runtime`; keys, records and
-/// trust lie in `state`.
+/// The directories of one user's mesh. Short-lived sockets are in `runtime`; keys, records and trust data are in `state`.
 package struct MeshPaths: Hashable, Sendable {
-    /// Sockets and instance directories; never a world-writable place.
+    /// The directory for sockets and instance directories. It is never world-writable.
     package let runtime: String
-    /// Keys, trust bundles, records; 0700.
+    /// The directory for keys, trust bundles and records, with mode 0700.
     package let state: String
-    /// Node and user configuration.
+    /// The directory for the node's and the user's configuration.
     package let config: String
-    /// Compiled configurations, by the hash of their file.
+    /// The directory for compiled configurations, which are named by the hash of their source file.
     package let cache: String
-    /// Where the trust domain lies, its issuer and its policy: in `state`, but where one node serves all users.
+    /// The directory for the trust domain, its issuer and its policy. It equals `state`, unless one node serves all users.
     package var domain: String
 
     package init(runtime: String, state: String, config: String, cache: String) {
@@ -27,10 +26,10 @@ package struct MeshPaths: Hashable, Sendable {
 
     /// - Parameters:
     ///   - userID: the effective user id.
-    ///   - home: the user's home directory, or nil where there is none that is the user's own.
-    ///   - environment: looks a variable up; an empty value counts as absent.
-    ///   - isUsable: whether a directory exists (or its parent does and it can be made), belongs to the
-    ///     user, and is nobody else's to write. Asked of candidates in order.
+    ///   - home: the user's home directory, or nil if the user doesn't own one.
+    ///   - environment: looks up a variable; an empty value counts as absent.
+    ///   - isUsable: returns whether a directory exists (or can be created in an existing parent), belongs to the user, and isn't
+    ///     writable by others. Called for each candidate in order.
     package init(
         userID: UInt32, home: String?, environment: (String) -> String?, isUsable: (String) -> Bool
     ) {
@@ -50,7 +49,8 @@ package struct MeshPaths: Hashable, Sendable {
             variable("MESH_STATE_DIR")
             ?? (variable("XDG_STATE_HOME") ?? home + "/.local/state") + "/mesh"
         var runtime = variable("MESH_RUNTIME_DIR")
-        // Once a runner has run, all of the user's mesh shares its directory, since managed workloads outlive the session.
+        // Once a runner has run, all of the user's mesh processes use its runtime directory, because managed workloads outlive
+        // the login session.
         let lasting = state + "/run"
         if runtime == nil, isUsable(MeshPaths.runnerDirectory(below: lasting)) { runtime = lasting }
         if runtime == nil, let session = variable("XDG_RUNTIME_DIR"), isUsable(session) {
@@ -71,7 +71,7 @@ package struct MeshPaths: Hashable, Sendable {
                 ?? (variable("XDG_CACHE_HOME") ?? home + "/.cache") + "/mesh")
     }
 
-    /// mesh's own variables that choose directories, and those of the XDG specification that a session may have.
+    /// The environment variables that select directories: mesh's own, and the XDG variables that a login session may set.
     package static let ownVariables = [
         "MESH_RUNTIME_DIR", "MESH_STATE_DIR", "MESH_CONFIG_DIR", "MESH_CACHE_DIR",
     ]
@@ -83,7 +83,7 @@ package struct MeshPaths: Hashable, Sendable {
     package var topicsSocket: String { nodeDirectory + "/topics.sock" }
     package var issuerSocket: String { nodeDirectory + "/issuer.sock" }
     package var nodeLock: String { nodeDirectory + "/lock" }
-    /// The file that an issuer leaves for the next one while the machine is up.
+    /// The file in which an issuer saves the processes' rights for its successor. It lasts until reboot.
     package var issuerRightsFile: String { nodeDirectory + "/rights" }
     private static func runnerDirectory(below runtime: String) -> String { runtime + "/runner" }
     package var runnerDirectory: String { MeshPaths.runnerDirectory(below: runtime) }
@@ -91,13 +91,13 @@ package struct MeshPaths: Hashable, Sendable {
     package var runnerLock: String { runnerDirectory + "/lock" }
     package var instancesDirectory: String { runtime + "/instances" }
 
-    /// An instance's own directory: `admin.sock`, `peers.sock`, `config` (canonical form), `addresses`, `sidecar.log`,
-    /// `stack.log`. Named by the first 8 bytes of the instance id, which keeps socket paths short.
+    /// Returns an instance's directory, which holds `admin.sock`, `peers.sock`, `config` (canonical form), `addresses`,
+    /// `sidecar.log` and `stack.log`. It is named by the first 8 bytes of the instance id, which keeps socket paths short.
     package func instanceDirectory(_ instance: InstanceID) -> String {
         instancesDirectory + "/" + instance.bytes.prefix(8).hex
     }
 
-    /// Where sidecars of the same user and host reach an instance's own.
+    /// Returns the socket at which other sidecars of the same user and host reach an instance's sidecar.
     package func peersSocket(of instance: InstanceID) -> String {
         instanceDirectory(instance) + "/peers.sock"
     }
@@ -106,7 +106,7 @@ package struct MeshPaths: Hashable, Sendable {
 
     package var trustDirectory: String { domain + "/trust" }
     package var trustBundleFile: String { trustDirectory + "/bundle" }
-    /// The canonical form of a config file, by its content and that of the trust bundle.
+    /// Returns the cache path of a config file's compiled form, which depends on the contents of the file and of the trust bundle.
     package func compiledFile(_ content: [UInt8], in bundle: [UInt8]) -> String {
         let key = SHA256.hash(SHA256.hash(content) + SHA256.hash(bundle)).hex
         return "\(cache)/config/\(key)-\(WorkloadConfiguration.schema)"
@@ -115,48 +115,48 @@ package struct MeshPaths: Hashable, Sendable {
         "\(configuration).\(kept.split(separator: "/").last ?? "")"
     }
     package var discoveryKeyFile: String { trustDirectory + "/discovery.key" }
-    /// Only a local domain has this file, so it marks the domain as local.
+    /// The root's private key file. Only a local domain has this file, so its presence marks the domain as local.
     package var rootKeyFile: String { trustDirectory + "/root.key" }
     package var issuerDirectory: String { domain + "/issuer" }
     package var issuerKeyFile: String { issuerDirectory + "/issuer.key" }
     package var issuerCertificateFile: String { issuerDirectory + "/issuer.cert" }
-    /// The key of a `mesh trust request` that waits for its grant.
+    /// The key file of a `mesh trust request` that is waiting for its grant.
     package var requestedKeyFile: String { domain + "/requested.key" }
     package var policyDirectory: String { domain + "/policy" }
-    /// Keeps the issuer from reading the domain's files while they are being changed.
+    /// The lock file that keeps the issuer from reading the domain's files while they are being changed.
     package var trustLockFile: String { domain + "/trust.lock" }
     /// The signed policy that this host's node holds.
     package var policyFile: String { policyDirectory + "/current" }
-    /// A rival policy, for as long as it is held beside the current one.
+    /// The file of a concurrently signed policy, for as long as it is held alongside the current one.
     package var rivalPolicyFile: String { policyDirectory + "/rival" }
-    /// The files of all policies that may be held at once, the current one's first.
+    /// The files of all policies that may be held at once, starting with the current policy's.
     package var policyFiles: [String] {
         [policyFile, rivalPolicyFile]
             + (2..<Limits.policySettlesMaximum).map { "\(rivalPolicyFile)-\($0)" }
     }
-    /// The key that signs policies, if an operator keeps it on this host, and its certificate from the root.
+    /// The files of the policy signing key, if an operator stores it on this host, and of its certificate from the root.
     package var policyKeyFile: String { policyKeyDirectory + "/policy.key" }
     package var policyCertificateFile: String { policyKeyDirectory + "/policy.cert" }
     package var policyKeyDirectory: String { state + "/policy" }
-    /// The newest policy head that this host's issuer has seen; it never goes back.
+    /// The file with the newest policy head (epoch and hash) that this host's issuer has seen. The head never moves backwards.
     package var issuerPolicyHeadFile: String { issuerDirectory + "/policy.head" }
     package var nodeLog: String { domain + "/node.log" }
     package var runnerLog: String { state + "/runner.log" }
-    /// The runner's managed workloads: a directory for each namespace, and in it one for each workload.
+    /// The directory of the runner's managed workloads, with one subdirectory per namespace, and in that one per workload.
     package var managedDirectory: String { state + "/kept" }
     package var tombstonesDirectory: String { state + "/node" }
-    /// The variable that names a file of guest tokens.
+    /// The environment variable that names a file of guest tokens.
     package static let joinFileName: String = "MESH_JOIN_FILE"
-    /// The guest token that was given to `mesh join`, with which launches renew the certificate.
+    /// The file with the guest token that was given to `mesh join`. Launches use the token to renew the certificate.
     package var savedGuestTokenFile: String { issuerDirectory + "/join-token" }
-    /// The file that a node leaves for the next one: incarnations and tombstones.
+    /// The file in which a node saves incarnations and tombstones for its successor.
     package var nodeMemoryFile: String { tombstonesDirectory + "/instances" }
 
     // MARK: Configuration
 
     package var nodeConfigurationFile: String { config + "/node.yaml" }
 
-    /// A managed workload's own directory: `spec`, the config file that mesh-launch is given, `launch`, `output`.
+    /// Returns a managed workload's directory, which holds `spec`, the config file for mesh-launch, `launch` and `output`.
     package func managedDirectory(_ workload: WorkloadName) -> String {
         "\(managedDirectory)/\(workload.namespace)/\(workload.name)"
     }
@@ -165,7 +165,7 @@ package struct MeshPaths: Hashable, Sendable {
         "\(state)/records/\(workload.namespace)/\(workload.name)"
     }
 
-    /// The slots of a workload's state on this host: `slot-0`, `slot-1`, …, each one replica's.
+    /// Returns the directory of a workload's state on this host. Its subdirectories `slot-0`, `slot-1`, … each belong to one replica.
     package func stateDataDirectory(_ workload: WorkloadName) -> String {
         "\(state)/data/\(workload.namespace)/\(workload.name)"
     }
@@ -178,15 +178,15 @@ package struct MeshPaths: Hashable, Sendable {
 extension MeshPaths {
     /// The runtime directory of root, and of the node that serves all users.
     package static let systemRuntime = "/run/mesh"
-    /// Owned by a user other than root while the node for all users runs.
+    /// The directory of the node that serves all users. A user other than root owns it while that node runs.
     package static let systemNodeDirectory = systemRuntime + "/node"
     package static let systemDomain = "/var/lib/mesh/system"
 
     package static let adminSocketName = "admin.sock"
-    /// Exists while the launch delivers the last bytes of its exited program.
+    /// The name of a marker file that exists while the launch delivers the last bytes of its exited program.
     package static let drainingName = "draining"
     package static let configurationName = "config"
-    /// `LaunchFlags`, where the launch had any.
+    /// The name of the file with the launch's `LaunchFlags`, if it had any.
     package static let flagsName = "flags"
     package static let addressesName = "addresses"
     package static let policyName = "policy"

@@ -1,14 +1,14 @@
-// The names of workloads in a configuration: `db`, `shop/db`, and as other parts of mesh spell them.
+// Parses workload names in a configuration: `db`, `shop/db`, and the forms that other parts of mesh use.
 
 import Identity
 import Primitives
 
 extension WorkloadConfiguration.Call {
-    /// `web`, `namespace/web` or, to wait for it, `web:8080`; also `http://web.mesh:8080/`.
+    /// Parses a callee: `web`, `namespace/web`, `web:8080` (with a port, connections wait for the callee), or `http://web.mesh:8080/`.
     ///
     /// - Parameters:
-    ///   - namespace: one's own, for a name that gives none.
-    ///   - trustDomain: one's own, where it is known.
+    ///   - namespace: the namespace to use if the name doesn't specify one.
+    ///   - trustDomain: the local trust domain, if known.
     package init(parsing text: String, namespace: String, trustDomain: String?) throws(ConfigurationError) {
         let plain = try WebAddress(parsing: text)?.callee ?? text
         let (name, port) = ConfigurationGrammar.nameAndPorts(plain)
@@ -25,7 +25,7 @@ extension WorkloadConfiguration.Call {
 }
 
 extension WorkloadConfiguration.Accept {
-    /// `client` or `client:8080,8081`, optionally followed by `=GET /items/*, POST /orders`.
+    /// Parses `client` or `client:8080,8081`, optionally followed by request rules such as `=GET /items/*, POST /orders`.
     package init(parsing text: String, namespace: String, trustDomain: String?) throws(ConfigurationError) {
         let parts: [Substring] = text.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
         let (name, list) = ConfigurationGrammar.nameAndPorts(String(parts[0]))
@@ -49,8 +49,8 @@ extension ConfigurationGrammar {
         return (String(text[..<colon]), String(text[text.index(after: colon)...]))
     }
 
-    /// `name`, `namespace/name` or `domain/namespace/name`, each of the last two parts possibly `*`;
-    /// `spiffe://domain/ns/namespace/w/name`, as `mesh status` prints it; or `name.mesh`, as programs call it.
+    /// Parses a workload pattern: `name`, `namespace/name` or `domain/namespace/name`, in which the namespace and name may be
+    /// `*`; `spiffe://domain/ns/namespace/w/name`, as `mesh status` prints it; or the DNS name `name.mesh`.
     package static func pattern(
         _ text: String, namespace: String, trustDomain: String?
     ) throws(ConfigurationError) -> IdentityPattern {
@@ -97,7 +97,7 @@ extension ConfigurationGrammar {
         if text.hasSuffix(".mesh"), case .workload(let name) = MeshNames.read(text, namespace: namespace) {
             return name.description
         }
-        // A trust domain stands first of three, and isn't a workload's to name otherwise.
+        // Normalize only the namespace and name, because the first of three parts is a trust domain, whose spelling must not change.
         let parts = text.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
         return (parts.dropLast(2) + parts.suffix(2).map(MeshNames.dashed)).joined(separator: "/")
     }

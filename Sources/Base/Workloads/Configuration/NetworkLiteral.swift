@@ -13,10 +13,10 @@ package enum NetworkLiteral {
         }
     }
 
-    /// An address of either family.
+    /// Returns whether the text is an IPv4 or IPv6 address.
     package static func isAddress(_ text: String) -> Bool { isIPv4(text) || isIPv6(text) }
 
-    /// Four decimal numbers of at most 255, without leading zeros (which some readers take as octal).
+    /// Returns whether the text is four decimal numbers of at most 255, without leading zeros (which some parsers read as octal).
     package static func isIPv4(_ text: String) -> Bool {
         let parts = text.split(separator: ".", omittingEmptySubsequences: false)
         return parts.count == 4
@@ -27,7 +27,7 @@ package enum NetworkLiteral {
             }
     }
 
-    /// RFC 4291 §2.2, with at most one `::`, and an IPv4 tail; no zone.
+    /// Returns whether the text is an IPv6 address (RFC 4291 §2.2), with at most one `::`, an optional IPv4 tail, and no zone.
     package static func isIPv6(_ text: String) -> Bool {
         guard text.utf8.count <= 45 else { return false }
         let halves = halves(text)
@@ -40,7 +40,7 @@ package enum NetworkLiteral {
         return halves.count == 2 ? count <= 7 : count == 8
     }
 
-    /// The text around each `::`.
+    /// Splits the text at each `::`.
     private static func halves(_ text: String) -> [String] {
         var halves: [[UInt8]] = [[]]
         let bytes = Array(text.utf8)
@@ -83,7 +83,8 @@ package enum NetworkLiteral {
                 && address.utf8.allSatisfy { ":0.".utf8.contains($0) })
     }
 
-    /// RFC 1123 labels (and `_`, which some services use), joined by dots, the last not all digits.
+    /// Returns whether the text is RFC 1123 labels joined by dots, with the last label not all digits. Also allows `_`, which
+    /// some services use.
     package static func isHostName(_ text: String) -> Bool {
         let labels = text.split(separator: ".", omittingEmptySubsequences: false)
         let isShaped = labels.allSatisfy { label in
@@ -94,12 +95,12 @@ package enum NetworkLiteral {
         return !last.utf8.allSatisfy { (UInt8(ascii: "0")...UInt8(ascii: "9")).contains($0) }
     }
 
-    /// A name or an address that every host has for itself.
+    /// Returns whether `host` is a localhost name, a loopback address or the unspecified address.
     package static func isOfHostItself(_ host: String) -> Bool {
         let names = ["localhost", "localhost.localdomain", "ip6-localhost", "ip6-loopback"]
         if names.contains(host) || host.hasSuffix(".localhost") { return true }
         if let number = IPAddress(parsing: host)?.v4 { return number >> 24 == 127 || number == 0 }
-        // ::1 and ::, however they are written.
+        // Match ::1 and :: in any of their spellings.
         return NetworkLiteral.isIPv6(host) && host.allSatisfy { "01:".contains($0) }
             && host.count { $0 == "1" } <= 1 && (host.last == "1" || !host.contains("1"))
     }

@@ -1,11 +1,11 @@
-// The keys `addresses` and `lan`, and the ranges of ports in `serves`.
+// The values of the config keys `addresses` and `lan`, and the port ranges in `serves`.
 
 import Primitives
 
 package struct NetworkSettings: Hashable, Sendable {
     package enum Addresses: Hashable, Sendable {
         case automatic
-        /// Also for a workload that had the original range.
+        /// Use a private address range, even for a workload that has so far used the original range, 198.18.0.0/15.
         case `private`
         case range(MeshRange)
     }
@@ -13,8 +13,8 @@ package struct NetworkSettings: Hashable, Sendable {
     package var addresses = Addresses.automatic
     /// Whether mDNS and SSDP are relayed.
     package var discovers = false
-    /// The last port of each range of `serves`, keyed by its first port. Only the first is in `serves`, so earlier releases serve
-    /// only that.
+    /// The last port of each range in `serves`, keyed by its first port. `serves` itself stores only the first port, so earlier
+    /// releases serve only that port.
     package var lastPorts: [ServicePort: UInt16] = [:]
 
     package init() {}
@@ -72,7 +72,7 @@ extension ConfigurationKey {
 // MARK: - Canonical form
 
 extension NetworkSettings {
-    /// Nil for the defaults.
+    /// The CBOR encoding; nil if all settings have their defaults.
     var item: CBOR? {
         guard self != NetworkSettings() else { return nil }
         return .array([

@@ -1,24 +1,23 @@
-// A node's configuration, and its canonical form: what `mesh config compile-node` writes, and mesh-node
-// runs by.
+// A node's configuration, and its canonical encoding, which `mesh config compile-node` writes and mesh-node reads.
 
 import Identity
 import Primitives
 
 package struct NodeConfiguration: Hashable, Sendable {
-    /// `address:port` where nodes of other hosts may connect; empty: none may.
+    /// The `address:port` endpoints at which other hosts' nodes may connect. If empty, none may.
     package var listen: [String]
-    /// `address:port` under which others know this node. A seed of the same name is left out, so that
-    /// all hosts may share one list of seeds.
+    /// The `address:port` endpoints by which other nodes know this node. A seed with the same endpoint is skipped, so that all
+    /// hosts may share one list of seeds.
     package var advertise: [String]
-    /// `host:port` of nodes to be connected to, always.
+    /// The `host:port` endpoints of the nodes that this node stays connected to.
     package var seeds: [String]
-    /// Further ways to find hosts of the domain: values of `Discovery`.
+    /// Additional ways to find the domain's hosts, as raw values of `Discovery`.
     package var discover: [String]
-    /// Whether, and how fast, calls between other hosts go through this one: of `Relaying`; one entry, or none.
+    /// Whether this host relays calls between other hosts, and at what rate (see `Relaying`). Has at most one entry.
     package var relay: [String]
-    /// `host:port` of nodes of the DHT, by which the search on the internet begins; empty: the usual ones.
+    /// The `host:port` endpoints of the DHT nodes at which discovery on the internet begins. If empty, the well-known nodes are used.
     package var bootstrap: [String]
-    /// This host's zone: one entry, or none.
+    /// This host's zone. Has at most one entry.
     package var zone: [String]
 
     package init(
@@ -37,9 +36,9 @@ package struct NodeConfiguration: Hashable, Sendable {
     package enum Discovery: String, CaseIterable, Sendable {
         /// Hosts are dialled at the addresses that they have announced.
         case hosts
-        /// Hosts of one local network discover each other there.
+        /// Hosts on the same local network discover each other by multicast.
         case lan
-        /// Hosts leave their addresses in the DHT.
+        /// Hosts publish their addresses in BitTorrent's DHT.
         case internet
 
         /// The default that `mesh invite` and `mesh join` write. Discovery on the internet is opt-in.
@@ -50,7 +49,7 @@ package struct NodeConfiguration: Hashable, Sendable {
     package enum Relaying: Hashable, Sendable {
         case off
         case unlimited
-        /// Bytes a second, for all relayed calls together.
+        /// Relaying is limited to this many bytes per second, for all relayed calls together.
         case limited(UInt64)
     }
 
@@ -123,15 +122,15 @@ extension NodeConfiguration {
 
 // MARK: - Keys
 
-/// A list of the node's config file.
+/// A key of the node's config file. Each key holds a list.
 package struct NodeConfigurationKey: Sendable {
     package let name: String
     package let field: any WritableKeyPath<NodeConfiguration, [String]> & Sendable
-    /// A single entry of the list.
+    /// An example of one entry of the list.
     package let example: String
-    /// For docs/reference/config.md.
+    /// The key's description in docs/reference/config.md.
     package let explanation: String
-    /// Returns a text as it is kept, or says what is wrong with it.
+    /// Validates one entry and returns the form in which it is stored, or throws an error that explains the problem.
     package let read: @Sendable (String) throws(ConfigurationError) -> String
 
     package static let all = [
@@ -198,7 +197,7 @@ package struct NodeConfigurationKey: Sendable {
 }
 
 extension ConfigurationGrammar {
-    /// `on`, `off`, or a rate: `10MB`, `10 MB/s`; returned as `NodeConfiguration.relaying` reads it.
+    /// Parses `on`, `off`, or a rate such as `10MB` or `10 MB/s`, and returns it in the form that `NodeConfiguration.relaying` reads.
     static func relay(_ text: String) throws(ConfigurationError) -> String {
         let word = text.lowercased()
         if ["on", "yes", "true"].contains(word) { return "on" }
@@ -215,7 +214,7 @@ extension ConfigurationGrammar {
         return rate
     }
 
-    /// `name:port`, `192.0.2.7:port` or `[2001:db8::7]:port`; returned as written.
+    /// Validates a seed (`name:port`, `192.0.2.7:port` or `[2001:db8::7]:port`), and returns it unchanged.
     package static func seed(_ text: String) throws(ConfigurationError) -> String {
         let fix = "write host:port, such as node-b.example.com:7400"
         let (host, _) = try hostAndPort(text, fix: fix)
@@ -231,6 +230,6 @@ extension ConfigurationGrammar {
 }
 
 extension Limits {
-    /// Bytes a second that a relay may be limited to.
+    /// The lowest allowed rate limit for relaying, in bytes per second.
     package static let relayRateMinimum: UInt64 = 64 << 10
 }
