@@ -1,4 +1,4 @@
-// The operator's command: one file for each subcommand, and one directory for each group.
+// The `mesh` command-line tool. Each subcommand has its own file, and each group of subcommands its own directory.
 
 import Agent
 import ArgumentParser
@@ -12,9 +12,9 @@ import Placement
 import Primitives
 import Workloads
 
-/// The process of the `mesh` command.
+/// The entry point of the `mesh` command.
 package enum MeshProcess {
-    /// Runs the command that the arguments name, and ends the process.
+    /// Runs the command that the arguments name, and exits the process.
     package static func run() -> Never {
         Notices.deliver(to: StandardError.write, during: dispatch)
     }
@@ -54,11 +54,11 @@ package enum MeshProcess {
         try runPlain(try LeadingOptions.moved(in: words))
     }
 
-    /// Runs one of mesh's own verbs, here or on the host that `MESH_HOST` names.
+    /// Runs one of mesh's own subcommands, on this host or on the one that `MESH_HOST` names.
     static func runPlain(_ given: [String]) throws {
         if let failure = UnknownCommand.failure(given) { throw failure }
         var (words, command): ([String], any ParsableCommand) = (given, try parse(given))
-        // The machine on which the command was typed has resolved the names.
+        // Skip name resolution for a command received over ssh, because the sending machine has already resolved the names.
         if !RemoteCommand.isReceived { (words, command) = try BareNames.qualify(words, of: command) }
         if let project = command as? any ProjectCommand {
             try HostInquiry.useForProjects(in: project.request.directories)
@@ -90,7 +90,7 @@ struct Mesh: ParsableCommand {
             64 usage error.
             """,
         version: Release.version,
-        // Each of them is named in `CommandList.overview`, too.
+        // Each subcommand must also be listed in `CommandList.overview`.
         subcommands: [
             Plan.self, Apply.self, Ps.self, Status.self, Logs.self, Exec.self, Run.self, Stop.self,
             Restart.self, Rm.self, Rollback.self, Why.self, Check.self, Invite.self, Join.self,

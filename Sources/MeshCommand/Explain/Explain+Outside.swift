@@ -1,4 +1,4 @@
-// Whether clients from outside the mesh may reach a workload, by the published ports and sites that lead to it.
+// Explains whether clients outside the mesh may reach a workload through the published ports and sites that forward to it.
 
 import HostClient
 import Identity
@@ -6,9 +6,11 @@ import SidecarProtocol
 import Workloads
 
 extension Explain {
+    /// Explains a connection from outside clients to `callee`.
+    ///
     /// - Parameters:
-    ///   - instances: all that run here.
-    ///   - elsewhere: the callee's instances on other hosts.
+    ///   - instances: all instances running on this host.
+    ///   - elsewhere: returns the callee's instances on other hosts.
     static func outside(
         _ clients: WorkloadName, to callee: WorkloadName, _ port: ServicePort, request: ExplainedRequest?,
         _ instances: [Instance],
@@ -58,7 +60,7 @@ extension Explain {
 }
 
 extension WorkloadConfiguration {
-    /// Whether clients of a published port come to this port of a workload.
+    /// Returns whether a published port forwards its clients to `port` of `callee`.
     fileprivate func leads(_ publication: Publication, to callee: WorkloadName, _ port: ServicePort) -> Bool {
         guard publication.port.protocol == port.protocol else { return false }
         if let way = way(of: publication) { return way.callee == callee && way.target == port.port }

@@ -109,7 +109,7 @@ struct Explain: Command {
         return try ExplainedRequest(parsing: request)
     }
 
-    /// The workload that `text` means: of the instances that it names, or as it is spelled.
+    /// Resolves `text` to a workload name: that of the matching instances in `found`, or else `text` itself.
     private static func name(_ text: String, _ found: [String]) throws(CommandError) -> WorkloadName {
         let names = Set(found).sorted()
         guard names.count <= 1 else {
@@ -119,7 +119,7 @@ struct Explain: Command {
         return try WorkloadName(argument: names.first ?? text)
     }
 
-    /// The decision inputs of these instances, and the instances that don't report them.
+    /// Returns the access decision inputs that these instances report, and the names of the instances that don't report them.
     static func ends(
         _ instances: [Instance], _ policy: CompiledPolicy?
     ) -> (known: [ExplainedEnd], silent: [String]) {
@@ -128,7 +128,8 @@ struct Explain: Command {
         return (ends.compactMap { $0 }, silent)
     }
 
-    /// As the user-space stack asks the kernel, which sends nothing for it.
+    /// Classifies an address as this host's, on a local link, or remote. Like the user-space stack, this asks the kernel, which
+    /// sends no packets for the lookup.
     private static func scope(of host: String) -> AddressScope {
         guard let address = IPv4Address(host) else { return .elsewhere }
         return switch mesh_address_place(address.number.bigEndian) {

@@ -37,7 +37,7 @@ struct ExplainedRequest: CustomStringConvertible {
 }
 
 extension RequestGrant {
-    /// A line for each list of rules that restricts the caller.
+    /// A description of each list of request rules that restricts the caller.
     var notes: [String] {
         func list(_ rules: [RequestRule]) -> String { rules.map(\.description).joined(separator: ", ") }
         var notes: [String] = [outsideRules, rules].compactMap {

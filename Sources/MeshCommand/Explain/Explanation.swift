@@ -1,4 +1,5 @@
-// Whether a flow, or a message on a channel, would be allowed, as both of its ends decide it. Pure: from what they told.
+// Explains whether a flow, or a message on a channel, would be allowed by both of its ends. Performs no I/O: it uses only what
+// the ends have reported.
 
 import HostClient
 import HostSupport
@@ -7,7 +8,7 @@ import Primitives
 import SidecarProtocol
 import Workloads
 
-/// A running instance at one end, with the inputs of its decision.
+/// A running instance at one end of a flow, with the inputs of its access decision.
 struct ExplainedEnd {
     var instance: String
     var end: DecisionPreview.End
@@ -17,7 +18,7 @@ struct Explanation {
     enum Verdict: String { case allowed, denied, unknown }
 
     struct Finding {
-        /// `caller`, `callee` or `request check`; of channels `publisher` or `subscriber`.
+        /// The side that decides: `caller`, `callee` or `request check` for a flow; `publisher` or `subscriber` for a channel.
         let side: String
         let workload: String
         let instance: String
@@ -27,22 +28,22 @@ struct Explanation {
     let caller: String
     let destination: Destination
     private(set) var findings: [Finding] = []
-    /// Ends of which nothing is known, and why.
+    /// The names of the workloads or instances whose rules are unknown.
     private(set) var unknown: [String] = []
     private var notes: [String] = []
     var request: ExplainedRequest?
-    /// The ends that run in guests, whose own rules hosts can't read.
+    /// The flow's ends that run in guests (containers that joined the domain), whose rules hosts can't read.
     var guests: [GuestInstance] = []
 
-    /// Explains a flow inside the mesh. An end without instances isn't running, or can't be asked from here.
+    /// Explains a flow inside the mesh. An empty instance list means that the workload isn't running, or can't be queried from here.
     init(
         from caller: WorkloadName, _ callers: [ExplainedEnd], to callee: WorkloadName,
         _ callees: [ExplainedEnd], port: ServicePort, at now: Now
     ) {
         self.caller = caller.description
         destination = .workload(callee, port)
-        // Every instance may be the one that calls, or is called; the first of the other end stands for
-        // them all, since identity is theirs together.
+        // Evaluate every instance, because any of them may make or receive the call. The first instance of the other end
+        // represents all of that end's instances, because they share one identity.
         for own in callers {
             let decision = DecisionPreview.caller(
                 own.end, calls: callee, knownAs: callees.first?.end, port: port, at: now)
@@ -61,7 +62,8 @@ struct Explanation {
         if callees.isEmpty { unknown.append(callee.description) }
     }
 
-    /// Explains clients from outside; `add(entry:of:at:)` says what each port that leads to the callee decides.
+    /// Starts an explanation for outside clients. Call `add(entry:of:at:)` to add the decision of each published port that
+    /// forwards to the callee.
     init(from clients: WorkloadName, to callee: WorkloadName, port: ServicePort) {
         caller = clients.description
         destination = .workload(callee, port)
@@ -74,7 +76,8 @@ struct Explanation {
                 decision: DecisionPreview.entry(own.end, by: index, at: now)))
     }
 
-    /// A site's clients have to pass the server's port, and then its call.
+    /// Adds the decision for a site. Its clients must be allowed at the site server's published port, and the server must be
+    /// allowed to call the workload.
     mutating func add(
         _ site: Site, entry index: Int, of own: ExplainedEnd, to callee: WorkloadName,
         knownAs theirs: ExplainedEnd?, _ port: ServicePort, at now: Now
@@ -97,9 +100,9 @@ struct Explanation {
         )
     }
 
-    /// Explains a flow out of the mesh, which its own end alone decides.
+    /// Explains a flow to a destination outside the mesh, which the caller alone decides.
     ///
-    /// - Parameter scope: where this host finds the address.
+    /// - Parameter scope: where the address is located, relative to this host.
     init(
         from caller: WorkloadName, _ callers: [ExplainedEnd], outside host: String, port: ServicePort,
         at scope: AddressScope
@@ -116,7 +119,7 @@ struct Explanation {
         if callers.isEmpty { unknown.append(caller.description) }
     }
 
-    /// Explains a message between the states of two workloads.
+    /// Explains a message on a channel, from one workload's state store to another's.
     init(
         from publisher: WorkloadName, _ publishers: [ExplainedEnd], channel: String,
         to subscriber: WorkloadName,
@@ -140,9 +143,9 @@ struct Explanation {
         }
     }
 
-    /// Adds the callee's decision on `request`. Without a request, notes the rules that restrict the caller.
+    /// Adds the callee's decision on `request`. Without a request, adds notes on the rules that restrict the caller.
     ///
-    /// - Parameter peers: the names under which the caller reaches the callee.
+    /// - Parameter peers: the identities with which the caller appears to the callee.
     mutating func addRequestRules(
         of callees: [ExplainedEnd], for peers: [PolicySubject], isOutside: Bool = false, at port: ServicePort
     ) {
@@ -186,7 +189,7 @@ struct Explanation {
     /// Adds running instances that didn't answer.
     mutating func add(silent: [String]) { unknown += silent }
 
-    /// Adds the policy's verdict by names alone, for when one of the ends can't be asked.
+    /// Adds a note with the policy's verdict based on workload names alone, for use when one end can't be queried.
     mutating func add(
         _ policy: CompiledPolicy, from caller: WorkloadName, to callee: WorkloadName,
         _ port: ServicePort = ServicePort(6379, .tcp), channel: String? = nil
@@ -201,14 +204,14 @@ struct Explanation {
         notes.append("the policy, based on names only, \(word) \(rule)\(audit)")
     }
 
-    /// An end denies where each of its instances does: a caller's flow goes to a callee that takes it.
+    /// The overall verdict. A side denies only if all its instances deny, because a flow is routed to a callee that accepts it.
     var verdict: Verdict {
         let ends = Dictionary(grouping: findings, by: \.side).values
         if ends.contains(where: { $0.allSatisfy { !$0.decision.isAllowed } }) { return .denied }
         return unknown.isEmpty && !findings.isEmpty ? .allowed : .unknown
     }
 
-    /// Sides whose instances don't all say the same.
+    /// The sides whose instances don't all reach the same decision.
     private var dividedSides: [String] {
         ["caller", "callee", "publisher", "subscriber"].filter { side in
             Set(findings.filter { $0.side == side }.map(\.decision.isAllowed)).count > 1

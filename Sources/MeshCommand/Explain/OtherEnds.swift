@@ -1,4 +1,4 @@
-// The ends of a flow that don't run on this host: those on other hosts, and callers that have ended.
+// Finds the ends of a flow that aren't running on this host: instances on other hosts, and callers that have exited.
 
 import HostClient
 import HostSupport
@@ -22,7 +22,7 @@ struct OtherEnds {
 
     mutating func running(_ name: String) throws -> [ExplainedEnd] { ends(in: try reports(about: name)) }
 
-    /// The running callers; else a placeholder for each ended workload of this name.
+    /// Returns the running callers with this name, or else a placeholder for each exited workload with this name.
     mutating func callers(_ name: String) throws -> [ExplainedEnd] {
         let reports = try reports(about: name)
         let running = ends(in: reports)
@@ -54,7 +54,7 @@ struct OtherEnds {
 }
 
 extension ExplainedEnd {
-    /// In the place of an instance's id.
+    /// The placeholder instance id of a workload that has exited.
     static let ended = "ended"
 
     init?(told: JSON, _ policy: CompiledPolicy?) {
@@ -66,7 +66,8 @@ extension ExplainedEnd {
         self.init(instance: told["instance"].text ?? "", end: end)
     }
 
-    /// A caller that has ended is judged as if it were started again, with the callee's policy.
+    /// For a caller that has exited, returns a copy with the callee's policy state, so that it is evaluated as if it were started
+    /// again.
     func standing(beside callee: ExplainedEnd?) -> ExplainedEnd {
         guard instance == ExplainedEnd.ended, let callee else { return self }
         var caller = self

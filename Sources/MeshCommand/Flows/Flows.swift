@@ -44,7 +44,7 @@ struct Flows: Command {
         var own = FlowWatch(paths: view.paths, workload: workload)
         let query = HostQuery(kind: .watch, name: workload)
         let calls = try view.call(query, lasts: true)
-        // Until interrupted, or until nobody reads standard output any more.
+        // Loop until interrupted, or until the reader of standard output closes it.
         while true {
             var records = view.includesOwn ? own.records() : []
             if let calls {
@@ -97,7 +97,7 @@ struct Flows: Command {
         guard !records.isEmpty else { return ended ? "No ended flows recorded.\n" : "No open flows.\n" }
         let flows = records.map(Flow.init)
         var table = FlowTable(ended: ended)
-        // Show a flow that both ends report once: the caller's record, or else the first.
+        // If both ends report a flow, show it only once: use the caller's record, or else the first.
         let ends = Dictionary(grouping: flows.filter { !$0.id.isEmpty }, by: \.id)
         var shown: Set<String> = []
         for flow in flows {

@@ -32,7 +32,7 @@ struct Forward: ParsableCommand {
         help: ArgumentHelp("Connect as this workload: NAME or NAMESPACE/NAME.", valueName: "name"))
     var identity: String?
 
-    /// For each port the address and the port that ssh leads to it, with a space between them.
+    /// For each port, the address and port to display (those that ssh forwards to it), separated by a space.
     @Option(help: .private) var shown: [String] = []
 
     @OptionGroup var options: ReportOptions
@@ -95,7 +95,7 @@ struct Forward: ParsableCommand {
         return "\(json)\n"
     }
 
-    /// The workload that has the name of the user who runs this.
+    /// Returns the workload name derived from the current user's name.
     static func user() throws(CommandError) -> WorkloadName {
         let name = getpwuid(geteuid()).map { String(cString: $0.pointee.pw_name) } ?? "user-\(geteuid())"
         let label = Forward.label(name)
@@ -107,23 +107,24 @@ struct Forward: ParsableCommand {
         return workload
     }
 
-    /// `jo-doe` for `Jo.Doe`.
+    /// Converts a user name to a DNS label, such as `Jo.Doe` to `jo-doe`.
     static func label(_ name: String) -> String {
         let parts = name.lowercased().split { !$0.isASCII || !$0.isLetter && !$0.isNumber }
         return parts.joined(separator: "-")
     }
 
-    // MARK: While it runs
+    // MARK: Monitoring the forwarder
 
-    /// Tells what is refused, until a signal comes or the launch has ended.
+    /// Reports refused connections until a signal arrives or the launched process exits.
     ///
-    /// - Returns: the signal; nil where the launch ended by itself.
+    /// - Returns: the signal, or nil if the launched process exited by itself.
     private static func wait(
         _ launch: ForwardLaunch, _ standing: inout ForwardStatus, _ ports: [ForwardedPort],
         _ signals: Int32
     ) -> Int32? {
         var buffer = [UInt8](repeating: 0, count: 64)
-        // A refusal is on record soon after its connection has ended, and often brings others.
+        // The remaining polls for refusals. Poll several times, because a refusal is recorded shortly after its connection
+        // closes, and more often follow.
         var looks = 0
         var isTold = false
         while true {
@@ -147,7 +148,8 @@ struct Forward: ParsableCommand {
             looks -= 1
             var updates = standing.refusals()
             if !updates.isEmpty { isTold = true }
-            // Connections that were cut while a permit was withdrawn are no refusals on record.
+            // If no refusal was recorded, probe for the cause, because connections that are closed when their permit is revoked
+            // aren't recorded as refusals.
             if looks == looksMaximum / 2, !isTold, let reason = standing.reason(ports) {
                 updates = "mesh: \(reason)\n"
                 isTold = true
@@ -156,7 +158,7 @@ struct Forward: ParsableCommand {
         }
     }
 
-    /// In microseconds.
+    /// The interval between polls for refusals, in microseconds.
     private static let pause: useconds_t = 200_000
     private static let looksMaximum = 8
 

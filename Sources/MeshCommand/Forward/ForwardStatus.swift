@@ -1,4 +1,5 @@
-// How the sidecar of `mesh forward` sees its callees: whether they are there and accept it, and what they refused since.
+// Queries the sidecar of `mesh forward` about its callees: whether they are running and accept its calls, and which connections
+// they have refused.
 
 import HostClient
 import HostSupport
@@ -13,10 +14,10 @@ struct ForwardStatus {
     let instance: Instance
     private let own: WorkloadName
     private let paths: MeshPaths
-    /// How often each refusal has been told.
+    /// The count at which each refusal was last reported.
     private var told: [String: Int] = [:]
 
-    /// - Parameter launcher: the process of the launch that is meant.
+    /// - Parameter launcher: the process id of the launcher whose sidecar is queried.
     init(_ own: WorkloadName, launcher: Int32, in paths: MeshPaths) throws(CommandError) {
         guard
             let instance = try Instance.all(in: paths).first(where: {
@@ -30,12 +31,12 @@ struct ForwardStatus {
         self.paths = paths
     }
 
-    /// Refuses ports that can't be reached now. No flow is opened for it.
+    /// Throws if one of the ports can't be reached now. No flow is opened for the check.
     func check(_ ports: [ForwardedPort]) throws(CommandError) {
         if let reason = reason(ports) { throw reason }
     }
 
-    /// Why one of the ports can't be reached now; nil where all can.
+    /// Returns an error that explains why one of the ports can't be reached now, or nil if all can.
     func reason(_ ports: [ForwardedPort]) -> CommandError? {
         let answers = AdminClient.ask(
             ports.map { (instance.socket, .post("/ping", Array($0.callee.description.utf8))) },
@@ -47,10 +48,12 @@ struct ForwardStatus {
         return nil
     }
 
-    /// A sidecar gives itself 4 s for a session, and 2 for an answer.
+    /// The ping timeout in milliseconds. A sidecar allows 4 s to establish a session, and 2 s for the reply.
     private static let timeout = 8_000
 
-    /// - Parameter told: the sidecar's answer to a ping of the port's workload.
+    /// Returns the error that a ping result indicates for `port`, if any.
+    ///
+    /// - Parameter told: the sidecar's response to a ping of the port's workload.
     func failure(_ port: ForwardedPort, _ told: JSON) -> CommandError? {
         let target = port.target(from: own.namespace)
         guard told["session"] != .null else {
@@ -103,7 +106,7 @@ struct ForwardStatus {
         var text = ""
         for refusal in RefusalList.toldOnce(list.all).reversed() {
             let key = "\(refusal.tried) \(refusal.rule)"
-            // A client may try again and again.
+            // Report a refusal again only when its count has doubled, because a client may retry indefinitely.
             guard refusal.count >= max(1, 2 * (told[key] ?? 0)) else { continue }
             told[key] = refusal.count
             text += refusal.text(at: WallTime.currentSeconds())

@@ -5,21 +5,24 @@ import Primitives
 import SidecarProtocol
 import SystemIO
 
-/// Asks hosts in turn for a guest's certificate, until an answer is valid.
+/// Requests a guest's certificate from one host after another, until one returns a valid answer.
 struct GuestCall {
     let token: GuestToken
     let key: SigningKeyPair
     let name: String
     let workloads: [WorkloadName]
-    /// Nil for a guest without state.
+    /// The guest's current trust bundle, or nil if it has no saved state.
     let bundle: TrustBundle?
     let revoked: Set<[UInt8]>
 
-    /// The token's own manager is first and has a head start, so that its guests rarely depend on another manager's root.
+    /// The delay between connection attempts, in milliseconds. It gives the manager that created the token a head start, so that
+    /// its guests rarely depend on another manager's root.
     private static let interval: Int = 250
 
+    /// Requests the certificate.
+    ///
     /// - Parameter others: the addresses to try after the token's.
-    /// - Returns: the grant with the newest trust bundle that the guest can verify, and where it came from.
+    /// - Returns: the grant, with the newest trust bundle that the guest can verify, and the address that issued it.
     func run(orAt others: [JoinToken.Address]) throws(CommandError) -> (
         grant: TrustGrant, address: JoinToken.Address
     ) {
@@ -29,7 +32,8 @@ struct GuestCall {
             .init(secret: InvitationSecret(sessionOf: secret.guestKey.publicKey)) {
                 GuestRequest.encoded(request, at: .current(), signedBy: secret.guestKey)
             },
-            // A manager of `fbf1f80b` knows only its own tokens, by their secrets.
+            // Fall back to the older handshake, because a manager built from commit `fbf1f80b` recognizes only its own tokens, by
+            // their secrets.
             .init(secret: secret) { JoinRequest(request: request, time: .current()).encoded() },
         ]
         var seen: Set<JoinToken.Address> = []
@@ -69,7 +73,7 @@ struct GuestCall {
                 "it is for \(given.bundle.trustDomain), but this guest is in \(own.trustDomain)",
                 fix: "start the guest with an empty state directory")
         }
-        // A token that was created after a root rotation has the later bundle.
+        // Use the newer of the two trust bundles, because a token created after a root rotation comes with a later one.
         let newest: TrustBundle = (own.sequence >= given.bundle.sequence ? own : given.bundle).asGuest(
             taking: own.roster.statements + given.bundle.roster.statements + answer.statements)
         guard given.issuer.guestTokenID == token.id, newest.isByCurrentManager(given.issuer, revoked: revoked)

@@ -6,7 +6,7 @@ import SidecarProtocol
 import SystemIO
 import Workloads
 
-/// `mesh check` on a guest, to which the checks of a host's placement, data and neighbours don't apply.
+/// Implements `mesh check` on a guest, where a host's checks of placement, data and neighbours don't apply.
 enum GuestChecks {
     static func findings(_ issuer: Certificate, _ paths: MeshPaths) -> [Finding] {
         let namespaces: [Finding] = NamespaceChecks.findings(NamespaceProbe.run()).map {

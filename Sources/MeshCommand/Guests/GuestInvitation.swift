@@ -7,7 +7,7 @@ import SidecarProtocol
 import SystemIO
 import Workloads
 
-/// The last part of `mesh invite --guests`: shares the new token with the other hosts, and prints it.
+/// The final step of `mesh invite --guests`: shares the new token with the other hosts, and prints it.
 struct GuestInvitation {
     let names: [IdentityPattern]
     let life: MonotonicTime.Duration
@@ -47,7 +47,8 @@ struct GuestInvitation {
         }
     }
 
-    /// The node offers the token to its neighbours before it saves the token.
+    /// Waits until the node has saved the token. The node offers a token to its neighbours before saving it, so it has then been
+    /// shared.
     private func awaitSharing(of id: [UInt8]) throws(CommandError) {
         let deadline: Int = MonotonicTime.awakeMilliseconds() + 10_000
         while try !GuestTokenStore.tokens(paths).contains(where: { $0.terms.id == id }) {

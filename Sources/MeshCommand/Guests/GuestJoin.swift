@@ -9,10 +9,10 @@ import Workloads
 
 /// Joins a domain as a guest. The same steps renew the certificate, so they may be repeated at any time.
 struct GuestJoin {
-    /// Tried in this order.
+    /// The guest tokens, in the order in which they are tried.
     let tokens: [GuestToken]
     let name: String
-    /// The workload of the launch that has started this command.
+    /// The workload whose launcher started this command, if any.
     let workload: WorkloadName?
     let paths: MeshPaths
 
@@ -26,10 +26,10 @@ struct GuestJoin {
             && now < CertificateLifetime(of: issuer).renewal(at: now)
     }
 
-    /// - Returns: the guest's certificate, and whether it is new.
+    /// Joins, or renews the certificate if necessary. Returns the guest's certificate, and whether it is new.
     func run() throws(CommandError) -> (issuer: Certificate, isNew: Bool) {
         try KeyFiles.makeDirectory(paths.state)
-        // Several launches may share the directory, and must end up with the same key.
+        // Take a lock, because several launchers may share the state directory and must end up with the same key.
         let lockFile: String = paths.state + "/join.lock"
         let lock: Int32 = open(lockFile, O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
         guard lock >= 0, flock(lock, LOCK_EX) == 0 else { throw DiskSpace.failure(lockFile) }
@@ -53,7 +53,8 @@ struct GuestJoin {
         var failures: [CommandError] = []
         for token in tokens {
             do throws(CommandError) {
-                // A manager that was restored from an older disk may not know of the cancellation yet.
+                // Reject a revoked token locally, because a manager that was restored from an older disk may not know of the
+                // cancellation yet.
                 guard !revoked.contains(token.id) else {
                     throw CommandError(refusal: "\(JoinRefusal.guestTokenCancelled)")
                 }
@@ -92,7 +93,7 @@ struct GuestJoin {
             try DomainChange.write(grant, secret, paths)
             return grant.issuer
         }
-        // The bundle goes first, because a running issuer needs the root of its certificate.
+        // Write the trust bundle first, because a running issuer needs the root of its new certificate.
         if grant.bundle != current.bundle {
             try KeyFiles.replace(paths.trustBundleFile, grant.bundle.encoded)
         }
@@ -109,7 +110,7 @@ struct GuestJoin {
         return running.compactMap { $0.configuration?.workload } + [workload].compactMap { $0 }
     }
 
-    /// The current addresses of the hosts that the guest's node has heard of, the managers' first.
+    /// Returns the addresses of the hosts that the guest's node knows, managers first.
     private func knownAddresses(_ roster: ManagerRoster) -> [JoinToken.Address] {
         let managers: Set<[UInt8]> = Set(roster.managers.map(\.hostKeyID))
         let hosts: [KnownHost] = KnownHosts.saved(paths).values.filter(\.acceptsGuests).shuffled()

@@ -5,7 +5,7 @@ import Primitives
 import SidecarProtocol
 import Workloads
 
-/// `mesh hosts --guests`.
+/// Formats the output of `mesh hosts --guests`.
 enum GuestList {
     static func output(_ paths: MeshPaths, isJSON: Bool) throws(CommandError) -> CommandOutput {
         let (guests, unlisted) = try NodeQuery.guests(paths)

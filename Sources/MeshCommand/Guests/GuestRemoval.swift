@@ -1,13 +1,13 @@
-// The effect of a manager's removal on guests.
+// Handles the effect of removing a manager on guests.
 //
 // Theory of operation
 //
-//   The manager has held the secrets of its own tokens, so the policy revokes them, unless the user keeps them. Kept
-//   tokens are listed in the statement that ends the root.
+//   The manager held the secrets of the tokens that it created, so the policy revokes those tokens unless the user chooses to
+//   keep them. Kept tokens are listed in the signed statement that retires the manager's root.
 //
-//   The root has also signed certificates for guests of other tokens. These guests renew elsewhere once the policy revokes the
-//   manager, and the removal waits for them before it ends the root. The statement keeps the keys of late guests only
-//   if the manager wasn't stolen, because a thief could have connected such a guest.
+//   That root has also signed certificates for guests of other tokens. Those guests renew at another manager once the policy
+//   revokes this one, and the removal waits for them before it retires the root. The statement keeps the keys of guests that
+//   haven't renewed only if the manager wasn't stolen, because a thief could have connected such a guest.
 
 import Glibc
 import HostClient
@@ -24,17 +24,17 @@ struct GuestRemoval {
     private let isStranding: Bool
     private let paths: MeshPaths
     private let tokens: [SharedGuestToken]
-    /// The manager's tokens that may still have guests.
+    /// The tokens created by the removed manager that may still have guests.
     private let own: [SharedGuestToken]
-    /// The tokens of other lost managers, whose guests can't follow the takeover.
+    /// The tokens of other lost managers, whose guests can't verify the takeover.
     private let stranded: [SharedGuestToken]
     private let guests: [KnownGuest]
     private let roots: [[UInt8]]
-    /// The guests that keep their token, but still have a certificate by the ending root.
+    /// The guests whose token stays valid, but whose certificate is still signed by the root being retired.
     private var late: [KnownGuest] = []
 
     private static let renewalTimeout: Int = 10_000
-    /// Each kept key takes room from the earlier removals in the trust bundle.
+    /// The maximum number of guest keys to keep. Each takes space in the trust bundle away from earlier removals.
     private static let keptGuestsMaximum: Int = 64
 
     init(_ removal: HostRemoval, keeps: Bool, _ paths: MeshPaths) throws(CommandError) {
@@ -65,14 +65,14 @@ struct GuestRemoval {
     /// The IDs of the tokens that the policy has to revoke.
     var revokedIDs: [[UInt8]] { keeps ? [] : (own + stranded).map(\.terms.id) }
 
-    /// Guests whose certificate the manager has signed by a token that it never shared.
+    /// The guests that the removed manager certified with a token that it never shared with other hosts.
     private var unshared: [KnownGuest] {
         guests.filter { guest in
             roots.contains(guest.rootKeyID) && !tokens.contains { $0.terms.id == guest.tokenID }
         }
     }
 
-    /// Names the guests that the removal cuts off, and asks at a terminal.
+    /// Lists the guests that the removal will disconnect, and asks for confirmation on a terminal.
     func confirm(isConfirmed: Bool) throws(CommandError) {
         guard !keeps, !revokedIDs.isEmpty || !unshared.isEmpty else { return }
         let ids: [[UInt8]] = revokedIDs + Set(unshared.map(\.tokenID))
@@ -99,7 +99,8 @@ struct GuestRemoval {
         let staying: Set<[UInt8]> = Set(tokens.map(\.terms.id)).subtracting(revokedIDs)
         let ownIDs: Set<[UInt8]> = Set(own.map(\.terms.id))
         func isLate(_ guest: KnownGuest) -> Bool {
-            // A host of an earlier release doesn't report a guest's root, which is usually that of the token's manager.
+            // If the guest's host runs an earlier release and doesn't report the guest's root, assume the root of the token's
+            // manager, as is usual.
             staying.contains(guest.tokenID)
                 && (guest.rootKeyID.isEmpty
                     ? ownIDs.contains(guest.tokenID) : roots.contains(guest.rootKeyID))
@@ -109,7 +110,8 @@ struct GuestRemoval {
         var hasWarned: Bool = false
         let deadline: Int = MonotonicTime.awakeMilliseconds() + Self.renewalTimeout
         while true {
-            // A guest is unlisted for a moment while it moves, so only a new certificate ends the wait for it.
+            // Stop waiting for a guest only once it has a new certificate, because a guest is briefly unlisted while it moves to
+            // another host.
             for guest in seen { pending[guest.issuerKeyID] = isLate(guest) ? guest : nil }
             guard pending.values.contains(where: \.renewsAnywhere),
                 MonotonicTime.awakeMilliseconds() < deadline
@@ -121,13 +123,13 @@ struct GuestRemoval {
                 Notices.send("waiting up to 10 s for guests to renew their certificates at another manager\n")
             }
             seen = GuestInstance.guests(paths, includingStranded: true)
-            // The pause also lets a renewed guest's sidecars show the new certificate to their peers.
+            // The sleep also gives a renewed guest's sidecars time to present the new certificate to their peers.
             usleep(500_000)
         }
         late = pending.values.sorted { $0.name < $1.name }
     }
 
-    /// The IDs that the statement about the root has to keep.
+    /// Returns the token and key IDs that stay valid, for the statement that retires the manager's root.
     func keptIDs(room: Int) -> [[UInt8]] {
         guard keeps else { return [] }
         let keys: [[UInt8]] = (late + unshared).prefix(Self.keptGuestsMaximum).map(\.issuerKeyID)
@@ -146,7 +148,7 @@ struct GuestRemoval {
             })
     }
 
-    /// Describes the outcome. Call this after the root has ended.
+    /// Returns notes that describe the outcome. Call this after the manager's root has been retired.
     func notes() throws(CommandError) -> [String] {
         guard !tokens.isEmpty || !guests.isEmpty, let roster = try TrustFiles(paths)?.bundle.roster else {
             return []

@@ -3,9 +3,9 @@ import Identity
 import Primitives
 import SidecarProtocol
 
-/// A guest token as people handle it: `CODE`, or `CODE#at=ADDRESS,…` if it has more addresses than the code can hold.
+/// A guest token in its text form: `CODE`, or `CODE#at=ADDRESS,…` if it has more addresses than the code can hold.
 ///
-/// In a file, guests of `fbf1f80b` read the further addresses as a comment.
+/// In a token file, guests built from commit `fbf1f80b` treat the extra addresses as a comment.
 struct GuestToken: Equatable {
     let code: JoinToken
     private let furtherAddresses: [JoinToken.Address]
@@ -44,7 +44,8 @@ struct GuestToken: Equatable {
                 ? "" : Self.marker + furtherAddresses.map(\.description).joined(separator: ","))
     }
 
-    /// The addresses for a new token: this host's own, then one of each other manager. Other hosts fill the room in the code.
+    /// Returns the addresses for a new token: this host's own, then one for each other manager. Non-managers fill any space left
+    /// in the code.
     static func addresses(own: [JoinToken.Address], others: [KnownHost], isManager: (KnownHost) -> Bool)
         -> [JoinToken.Address]
     {
@@ -54,7 +55,7 @@ struct GuestToken: Equatable {
         for host in ordered.filter(isManager) + ordered.filter({ !isManager($0) }) {
             let limit: Int =
                 isManager(host) ? Limits.guestAddressesMaximum : Limits.invitationEndpointsMaximum
-            // Several hosts may have the same address on a bridge.
+            // Skip addresses that aren't unique, because several hosts may have the same address on a local bridge.
             let distinct: [Endpoint] = host.endpoints.filter { endpoint in
                 !own.contains(.endpoint(endpoint)) && others.count { $0.endpoints.contains(endpoint) } == 1
             }

@@ -5,7 +5,7 @@ import Primitives
 import SidecarProtocol
 import Workloads
 
-/// `mesh check` on a host: names the guest tokens that will stop working, or that depend on one host.
+/// The guest token checks of `mesh check` on a host: reports tokens that will stop working, or that depend on a single host.
 struct GuestTokenChecks {
     let bundle: TrustBundle
     let hosts: [KnownHost]
@@ -143,6 +143,6 @@ struct GuestTokenChecks {
 }
 
 extension KnownGuest {
-    /// False also if the guest's host is too old to tell.
+    /// Whether the guest is known to run an earlier release. False if the guest's host is too old to report that.
     fileprivate var isOfEarlierRelease: Bool { !rootKeyID.isEmpty && !renewsAnywhere }
 }

@@ -2,7 +2,7 @@ import ConfigFiles
 import HostSupport
 import SidecarProtocol
 
-/// A file of guest tokens, one on each line. Errors never quote the file, since they end up in a container's log.
+/// Parses a file of guest tokens, one per line. Errors never quote the file's content, because they end up in a container's log.
 enum GuestTokenFile {
     static let bytesMaximum: Int = 16_384
 

@@ -77,7 +77,7 @@ struct GuestTokens {
         _ = try RunningNode(options.directories.value)
         let id: [UInt8] = try resolve(text)
         let name: String = "guest token \(SharedGuestToken.shortID(id))"
-        // A domain's only host has no policy key until it needs one.
+        // Create a policy key if necessary, because the only host of a domain has none until it needs one.
         if (try? PolicyKey.installed(paths)) == nil, let files = try TrustFiles(paths), files.hasRootKey {
             try TrustPolicyKey.certifyAgain(files, paths)
         }
@@ -85,7 +85,7 @@ struct GuestTokens {
         if !draft.document.revocations.contains(where: { $0.subject == .issuer(keyID: id) }) {
             draft.document.revocations.append(PolicyRevocation(.issuer(keyID: id), reason: name))
         }
-        // The policy goes first, because it takes effect even if this host's disk is full.
+        // Roll out the policy first, because it takes effect even if this host's disk is full.
         let rollout = try PolicyRollout(try draft.signed(), paths, within: 10)
         if register.tokens.contains(where: { $0.id == id }) {
             try IssuerLink.ask(.cancelGuests(tokenID: id), paths)
@@ -111,7 +111,8 @@ struct GuestTokens {
         Set(rows.map(\.terms.id) + (try NodeQuery.guests(paths)).guests.map(\.tokenID))
     }
 
-    /// Accepts only IDs that are known here, because a mistyped ID would be reported as cancelled.
+    /// Returns the ID of the token that `text` is or abbreviates. An ID must be known to this host, because a mistyped one would
+    /// otherwise be reported as cancelled.
     private func resolve(_ text: String) throws(CommandError) -> [UInt8] {
         if let token = try? JoinToken(typed: String(text.prefix { $0 != "#" })) {
             guard token.isForGuests else {
@@ -122,7 +123,8 @@ struct GuestTokens {
                 )
             }
             let id: [UInt8] = token.secret.tokenID
-            // The trust bundle may have changed since the token was created.
+            // Also accept a known token that doesn't match the trust bundle, because the bundle may have changed since the token
+            // was created.
             if try TrustFiles(paths).map({ token.names($0.bundle) }) != true, try !knownIDs().contains(id) {
                 throw CommandError(
                     "guest token \(SharedGuestToken.shortID(id)) doesn't match this domain",
@@ -133,7 +135,7 @@ struct GuestTokens {
         let known: Set<[UInt8]> = try knownIDs()
         let found: Set<[UInt8]> = known.filter { text.count >= 4 && $0.hex.hasPrefix(text.lowercased()) }
         guard found.count == 1, let id = found.first else {
-            // A longer text may be a mistyped token, which must not reach a log.
+            // Don't quote a long argument, because it may be a mistyped token, which must not reach a log.
             throw CommandError(
                 "\(text.count <= 32 ? text : "the argument") matches \(found.isEmpty ? "no guest token known here" : "several guest tokens")",
                 fix: "use an ID from mesh invite --list or mesh hosts --guests, or the token itself")

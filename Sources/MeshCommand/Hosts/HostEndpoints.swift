@@ -1,4 +1,4 @@
-// Where other hosts find this one.
+// Determines the addresses at which other hosts can reach this host.
 
 import Glibc
 import HostSupport
@@ -8,7 +8,7 @@ import SidecarProtocol
 import Workloads
 
 enum HostEndpoints {
-    /// An address or a name, with or without a port.
+    /// Parses an IP address or a host name, with an optional port that defaults to `usual`.
     static func read(_ text: String, port usual: UInt16) throws(CommandError) -> JoinToken.Address {
         var text = text
         let isBare = NetworkLiteral.isAddress(text) || !text.contains(":")
@@ -23,8 +23,8 @@ enum HostEndpoints {
         }
     }
 
-    /// The host's own addresses: first those of the devices by which it reaches everybody, then those of its other
-    /// networks. Container engines' bridges lead to nobody else.
+    /// Returns this host's addresses: first those of the interfaces with a default route, then those of its other networks.
+    /// Bridges without a default route, such as those of container engines, are skipped because they reach no other host.
     static func own(port: UInt16) -> [JoinToken.Address] {
         var first: UnsafeMutablePointer<ifaddrs>?
         guard getifaddrs(&first) == 0 else { return [] }
@@ -45,14 +45,15 @@ enum HostEndpoints {
             found.append(((address.isIPv4 ? 0 : 2) + (isGateway ? 0 : 1), address))
         }
         let isIPv4 = found.contains { $0.address.isIPv4 }
-        // An IPv6 address makes a join token longer by a third, and is of use where there is no other.
+        // Use IPv6 addresses only if there is no IPv4 address, because one makes a join token a third longer.
         return found.filter { !isIPv4 || $0.address.isIPv4 }
             .sorted { ($0.rank, $0.address.description) < ($1.rank, $1.address.description) }
             .prefix(Limits.invitationEndpointsMaximum - 1)
             .map { .endpoint(Endpoint($0.address, port)) }
     }
 
-    /// Devices of IPv4's default routes: a line each, with the destination second and the mask eighth.
+    /// Returns the interfaces that have an IPv4 default route. In /proc/net/route, the second column is the destination and the
+    /// eighth is the mask.
     private static func defaultDevices() -> Set<String> {
         let text = (try? FileContent.read("/proc/net/route", atMost: 1 << 20)) ?? []
         let rows = String(decoding: text, as: UTF8.self).split(separator: "\n").dropFirst()
@@ -63,7 +64,7 @@ enum HostEndpoints {
 }
 
 extension IPAddress {
-    /// `192.0.2.7` or `2001:db8::7`; nil for anything else.
+    /// Parses an address such as `192.0.2.7` or `2001:db8::7`. Returns nil for any other text.
     init?(spelled text: String) {
         var bytes = [UInt8](repeating: 0, count: 16)
         if inet_pton(AF_INET, text, &bytes) == 1 {
@@ -75,7 +76,7 @@ extension IPAddress {
         }
     }
 
-    /// Of a socket's address; nil for another family's.
+    /// Creates an address from a socket address. Returns nil unless its family is IPv4 or IPv6.
     init?(name raw: UnsafeMutablePointer<sockaddr>) {
         let isIPv4 = Int32(raw.pointee.sa_family) == AF_INET
         guard isIPv4 || Int32(raw.pointee.sa_family) == AF_INET6 else { return nil }
@@ -83,7 +84,7 @@ extension IPAddress {
         self.init(Array(isIPv4 ? bytes[4..<8] : bytes[8..<24]))
     }
 
-    /// Neither loopback nor link-local, and not the mesh's own.
+    /// Whether other hosts might reach this address: it isn't loopback, link-local, or in the mesh's virtual range.
     fileprivate var isReachable: Bool {
         guard let v4 else { return high >> 61 == 1 || high >> 57 == 0x7E }
         return v4 >> 24 != 127 && v4 >> 16 != 0xA9FE && v4 >> 17 != 0xC612 >> 1 && v4 != 0

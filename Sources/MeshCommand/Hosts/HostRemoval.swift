@@ -1,12 +1,12 @@
-// The removal of a host: which keys it ends, and which stay valid.
+// Removes a host from the domain, and decides which keys are revoked and which stay valid.
 //
 // Theory of operation
 //
-//   The policy revokes the host's issuer, its operator's key and its policy key; hosts of earlier releases follow that,
-//   too. If the host is a manager, a statement ends its root. The root goes on certifying the keys of the hosts that stay,
-//   so that none of them needs a new certificate, and nothing that runs is cut.
+//   The policy revokes the host's issuer, operator key and policy key, which hosts of earlier releases also honour. If the
+//   host is a manager, a signed statement retires its root. That root stays valid for the keys of the remaining hosts, so
+//   that none of them needs a new certificate and no running flow is cut.
 //
-//   Each step can be repeated, and the root ends last: a removal that was cut short is finished by the same command.
+//   Every step is idempotent, and the root is retired last, so repeating the command completes an interrupted removal.
 
 import HostClient
 import HostSupport
@@ -21,10 +21,10 @@ struct HostRemoval {
     private let isForced: Bool
     private var managers: DomainManagers
     private var hasTakenOver = false
-    /// The other hosts accept the takeover only from a person.
+    /// Whether a user must confirm this host's takeover as manager on each of the other hosts.
     private var needsConfirmation = false
 
-    /// - Parameter isForced: `--take-over`.
+    /// - Parameter isForced: whether `--take-over` was given.
     init(_ name: String, _ paths: MeshPaths, isForced: Bool) throws(CommandError) {
         self.paths = paths
         self.isForced = isForced
@@ -33,9 +33,10 @@ struct HostRemoval {
             throw CommandError("unknown host \(name)", fix: "see mesh hosts")
         }
         self.managers = managers
-        // The node forgets a host once the policy revokes it, and its root may be left.
+        // Also look the host up among the managers, because the node forgets a host once the policy revokes it, while its root
+        // may still need retiring.
         var keyID = managers.roster.managers.first { $0.host == name.lowercased() }?.hostKeyID
-        // Nodes of the first release kept no list of hosts.
+        // Fall back on the founding root, because nodes of the first release stored no list of hosts.
         if isForced, managers.roster.managers.isEmpty, WorkloadName.isLabel(name.lowercased()) {
             keyID = managers.roster.founding.first?.signingKey.keyID
         }
@@ -57,9 +58,9 @@ struct HostRemoval {
     var roster: ManagerRoster { managers.roster }
     private var staying: [KnownHost] { hosts.filter { $0.name != host.name } }
 
-    // MARK: The right to do it
+    // MARK: Obtaining signing authority
 
-    /// Sees to it that this host can sign. It takes over where the last manager is removed.
+    /// Ensures that this host can sign the removal. This host takes over as manager if the last manager is being removed.
     mutating func prepare() throws(CommandError) {
         if !managers.isManager {
             needsConfirmation = !mayTakeOver
@@ -75,12 +76,13 @@ struct HostRemoval {
     private var hasKey: Bool { (try? PolicyKey.installed(paths)) != nil }
     private var isOfManager: Bool { managers.roster.managers.contains { $0.host == host.name } }
 
-    /// A manager that this host can revoke needn't be waited for.
+    /// The managers that a takeover has to wait for, with the remaining time. The removed host is excluded if this host can revoke it.
     private var waits: [(host: KnownHost, left: MonotonicTime.Duration)] {
         managers.waits(besides: hasKey ? [host.issuerKeyID] : [])
     }
 
-    /// Whether this host takes over without having been a standby. No signature connects its root to a guest's token.
+    /// Whether this host takes over without having been a standby. Guests then can't follow, because no signature links this
+    /// host's root to their tokens.
     var strandsGuests: Bool { isForced && !managers.isManager && !managers.isStandby }
 
     private var mayTakeOver: Bool { managers.isStandby && isOfManager && waits.isEmpty }
@@ -109,15 +111,15 @@ struct HostRemoval {
                 + "confirm on each host: mesh hosts remove \(host.name) --take-over")
     }
 
-    // MARK: What ends
+    // MARK: Revoking keys and roots
 
-    /// Key ids. A host's own root, and further ones that it has admitted for no host that stays.
+    /// The key ids of the roots to retire: the removed host's own, and those that it admitted but that belong to no remaining host.
     private var roots: [[UInt8]] {
         guard managers.isManager else { return [] }
         let roster = managers.roster
         var roots = (roster.managers + roster.standbys).filter { $0.host == host.name }.map(\.subject)
         if managers.takeover != nil, !managers.files.hasRootKey {
-            // The first host was lost before it said which root is its own.
+            // Include unclaimed founding roots, because the domain's first host was lost before it declared which root is its own.
             let named = roster.statements.map(\.subject)
             roots += roster.founding.map(\.signingKey.keyID).filter { !named.contains($0) }
         }
@@ -130,18 +132,18 @@ struct HostRemoval {
         return roots
     }
 
-    /// The roots that may have signed guest tokens, also before this host has taken over.
+    /// The removed host's roots that may have signed guest tokens. Unlike `roots`, this is also valid before this host has taken over.
     var managerRoots: [[UInt8]] {
         let named: [[UInt8]] = roster.managers.filter { $0.host == host.name }.map(\.subject)
-        // No statement names the first host's root while it is the only manager.
+        // Use the founding roots if the first host is the only manager, because no statement names its root then.
         let isFirstReplaced: Bool = roster.managers.isEmpty && !managers.isManager && isForced
         return (roots + named + (isFirstReplaced ? roster.founding.map(\.signingKey.keyID) : [])).filter(
             roster.isActive)
     }
 
-    /// How many further IDs the statement that ends the root can keep.
+    /// The number of additional IDs that the statement retiring the root can list as still valid.
     var roomToKeep: Int {
-        // A takeover adds up to four keys and statements.
+        // Reserve four entries, because a takeover adds up to four keys and statements.
         max(
             0, Limits.managerKeptMaximum - stayingKeys.count - host.keyIDs.count - roster.statements.count - 4
         )
@@ -154,14 +156,15 @@ struct HostRemoval {
         return Set(staying.flatMap { [$0.issuerKeyID] + $0.keyIDs } + own.compactMap { $0?.signingKey.keyID })
     }
 
-    /// Keys that the host calls its own, and another host does too. They aren't revoked.
+    /// The keys claimed by both the removed host and a remaining host. They aren't revoked.
     var doubtfulKeys: [[UInt8]] { host.keyIDs.filter(stayingKeys.contains) }
 
-    /// Key ids for the policy to revoke.
+    /// Returns the key ids that the policy must revoke.
     func revokedKeys() throws(CommandError) -> [[UInt8]] {
         let roots = roots
         let stayingKeys = stayingKeys
-        // A manager of an earlier release doesn't announce its policy key.
+        // Find policy keys from the stored policies' signatures too, because a manager on an earlier release doesn't announce its
+        // policy key.
         let signers = try HeldPolicy.all(paths).map(\.certificate).filter { roots.contains($0.issuerKeyID) }
         var keys = [host.issuerKeyID]
         for key in host.keyIDs + signers.map(\.signingKey.keyID)
@@ -171,12 +174,13 @@ struct HostRemoval {
         return keys
     }
 
-    /// - Returns: the workloads whose orders couldn't be signed again here.
+    /// Signs again the deployment orders that depend on a revoked key, and returns the workloads for which this host couldn't do so.
     func signOrdersAgain(revoking revoked: [[UInt8]]) throws -> [String] {
         let roots = roots
         let stayingKeys = stayingKeys
         let roster = managers.roster
-        // Roots that were removed earlier are forgotten some day, so orders move off them where they can.
+        // Also sign again the deployment orders under previously removed roots where possible, because those roots are eventually
+        // forgotten.
         let ownRoot = try OperatorKey.own(paths)?.certificate.issuerKeyID
         let movesOn = ownRoot.map { roster.isActive($0) && !roots.contains($0) } ?? false
         return try SignatureRenewal.signAgain(paths) { certificate in
@@ -187,10 +191,10 @@ struct HostRemoval {
         }
     }
 
-    /// The revoked operator's and policy keys stay certified: hosts that haven't got the next policy yet still have to
-    /// verify the one that they hold.
+    /// Retires the removed host's roots. The revoked operator and policy keys stay certified, because hosts that haven't received
+    /// the next policy yet must still verify their current one.
     ///
-    /// - Returns: what the operator should know of it.
+    /// - Returns: notes for the operator.
     func endRoots(revoking revoked: [[UInt8]], keeping guests: [[UInt8]]) throws(CommandError) -> [String] {
         let roots = roots
         guard !roots.isEmpty else {
@@ -220,7 +224,7 @@ struct HostRemoval {
             + "here, then mesh join --leave there"
     }
 
-    /// For the other hosts, after a takeover.
+    /// The notes to print after a takeover, including the command that confirms it on the other hosts.
     var takeoverNotes: [String] {
         guard hasTakenOver, let takeover = managers.takeover else { return [] }
         let others = staying.filter { !$0.isOwn }.map(\.name)

@@ -31,7 +31,7 @@ struct HostsAccept: Command {
         let paths = options.directories.paths
         _ = try RunningNode(options.directories.value)
         try IssuerLink.ask(.confirm(code: code), paths)
-        // A reload has the node offer its neighbours' statements again.
+        // Reload the node, so that it offers its neighbours' manager statements again.
         _ = try RunningNode(options.directories.value)
         var found: ManagerStatement?
         _ = DomainManagers.wait(paths, seconds: 15) { roster in

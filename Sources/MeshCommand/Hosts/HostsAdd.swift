@@ -1,9 +1,10 @@
-// `mesh hosts add`: checks a machine over ssh, installs this release there, and joins it. Each step is skipped where it is done.
+// Implements `mesh hosts add`: checks a machine over ssh, installs this release on it, and joins it to the domain. Steps that are
+// already complete are skipped.
 //
 // Theory of operation
 //
-//   The steps that change the machine write to a file there, and hold a lock. So a broken connection doesn't end them, and the
-//   next try waits for them. The join token travels on standard input.
+//   The steps that change the machine write their output to a file there, and hold a lock. A broken connection therefore
+//   doesn't abort them, and the next attempt waits for them. The join token is passed on standard input.
 
 import Agent
 import AgentLogic
@@ -55,7 +56,7 @@ struct HostsAdd: Command {
 
     func answer() throws -> CommandOutput {
         let hosts: [SSHHost] = try machines.map { try SSHHost($0) }
-        // A socket's path is short, and so is this directory's.
+        // Use a short directory path, because the length of ssh's control socket path is limited.
         var template: [CChar] = Array("/tmp/mesh-add.XXXXXX".utf8CString)
         guard let made = mkdtemp(&template) else { throw WriteFailure.unwritable("/tmp") }
         let scratch = String(cString: made)
@@ -100,7 +101,7 @@ struct HostsAdd: Command {
         )
     }
 
-    /// The hidden subcommand by which a machine says that it is in a domain, and takes part from then on.
+    /// The hidden subcommand that makes a machine report whether it is in a given domain, and start participating if so.
     static let memberSubcommand = "take-part-in"
 
     static func answerAsMember(of domain: String) throws {

@@ -27,9 +27,9 @@ struct HostsBackup: Command {
     @OptionGroup var passphrase: PassphraseOptions
     @OptionGroup var options: ReportOptions
 
-    /// Paths left out of the state directory. Other users back their own directories up, and the workloads by which a host takes
-    /// part in its domain are made again, since they name directories of the machine. A restored volume is compared
-    /// with its copies without a lineage record.
+    /// The paths in the state directory that a backup excludes. Other users back up their own directories. The internal workloads
+    /// through which a host participates in its domain are recreated, because they refer to this machine's directories. Lineage
+    /// records (volume histories) are excluded, so a restored volume is compared with its copies without one.
     private static let leftOut = [
         "./logs", "./records", "./run", "./user", "*.log", "*.log.[0-9]", "*.replaced-*", "./.restoring",
         "./kept/mesh/hosts", "./kept/mesh/images-*", "./orders/host/*+mesh+hosts",
@@ -54,7 +54,7 @@ struct HostsBackup: Command {
         if try pack(words(paths, besides: groups.flatMap { $0 }), into: sealed).contains("./volumes/") {
             doubts.append("files in volumes changed during the backup")
         }
-        // Each is a further archive behind the first.
+        // Append each group of in-use volumes as a separate tar archive after the first.
         for volumes in groups {
             let moment = PointInTimeVolumes(of: volumes, paths)
             let location = "--transform=s,^,./volumes/\(volumes[0].namespace)/,S"
@@ -80,8 +80,8 @@ struct HostsBackup: Command {
                 }.joined())
     }
 
-    /// Volumes that programs write to now; those of one program are together. Linked ones count too, since the archive of
-    /// the state directory would hold only the link.
+    /// Returns the volumes that programs are writing to, grouped so that the volumes of one program are together. Volumes that
+    /// are symbolic links are included too, because the state directory's archive would contain only the link.
     private static func volumesInUse(_ paths: MeshPaths) -> [[ManagedVolume]] {
         var groups: [(launches: Set<pid_t>, volumes: [ManagedVolume])] = []
         for volume in ManagedVolume.all(in: paths) where !volume.isUsersDirectory {
@@ -94,7 +94,7 @@ struct HostsBackup: Command {
         return groups.map(\.volumes)
     }
 
-    /// - Returns: tar's complaints.
+    /// Runs tar with these arguments, and writes its output to the encrypted file. Returns tar's error output.
     @discardableResult
     private func pack(_ words: [String], into sealed: SealedFile) throws -> String {
         let run = try UserNamespaceRun.run(
@@ -106,7 +106,7 @@ struct HostsBackup: Command {
                     try sealed.write(piece)
                 }
             })
-        // With 1, tar says that a file has changed meanwhile.
+        // Accept exit code 1, which means that a file changed while tar was reading it.
         guard run.hasSucceeded || run.status >> 8 == 1 else {
             throw CommandError(
                 "cannot read \(options.directories.paths.state): "
@@ -117,12 +117,12 @@ struct HostsBackup: Command {
     }
 
     private func words(_ paths: MeshPaths, besides volumes: [ManagedVolume]) -> [String] {
-        // Open invitations stay with the original.
+        // Exclude open invitations, which stay with the original host.
         let invitations = ["issuer", "node", "system/issuer", "system/node"].map { "./\($0)/invitations" }
         let names =
             HostsBackup.leftOut + invitations + (withoutImages ? ["./images"] : [])
             + volumes.map { "./volumes/\($0.title)" }
-        // A volume may hold files of any name, so patterns count at the top alone.
+        // Anchor the patterns at the top of the state directory, because a volume may contain files with any name.
         let patterns = names.flatMap { $0.hasPrefix("./") ? [$0] : ["./" + $0, "./system/" + $0] }
         return ["--anchored", "--no-wildcards-match-slash"] + patterns.map { "--exclude=" + $0 }
             + ["--directory", paths.state, "."]
@@ -150,7 +150,7 @@ struct HostsBackup: Command {
             isShared: isShared)
     }
 
-    /// As the last node has left it.
+    /// Returns this host's entry from the host list that the node last saved.
     private static func savedHost(_ issuer: Certificate, _ paths: MeshPaths) -> KnownHost? {
         KnownHosts.saved(paths)[issuer.hostName ?? ""]
     }

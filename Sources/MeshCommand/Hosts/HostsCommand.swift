@@ -97,7 +97,7 @@ struct HostsPromote: Command {
         let name = name.lowercased()
         let paths = options.directories.paths
         let managers: DomainManagers? = try DomainManagers.refuseUnlessManager(paths)
-        // The issuer knows only the hosts that this manager has let in.
+        // Check the host's permitted names here, because the issuer knows only the hosts that this manager has admitted.
         if let names = managers?.hosts.first(where: { $0.name == name })?.names, !names.isEmpty,
             !names.contains(.everything)
         {

@@ -57,7 +57,7 @@ struct HostsRemove: Command {
         var guests = try GuestRemoval(removal, keeps: keepGuests, paths)
         try guests.confirm(isConfirmed: yes)
         try removal.prepare()
-        // Before anything is changed.
+        // Verify that this host has a policy key before changing anything.
         _ = try PolicyKey.installed(paths)
         let ending = try removal.revokedKeys()
         let doubtful = removal.doubtfulKeys
@@ -70,7 +70,8 @@ struct HostsRemove: Command {
             ]
         var (services, failure): ([WorkloadName], String) = ([], "")
         if let domain = DomainHosts.running(paths), domain.key != nil {
-            // The host is revoked even if its order can't be written, for example on a full disk.
+            // Only record a failure here, so that the host is revoked even if its deployment order can't be written, for example
+            // on a full disk.
             do {
                 services = try LostHome.services(of: host.name, domain)
                 try domain.changeHost(host.name, keyID: host.issuerKeyID) {
@@ -83,7 +84,7 @@ struct HostsRemove: Command {
                     + "\n"
             }
         }
-        // An interruption between the revocation and the end of the root would leave the root trusted.
+        // Ignore signals, because an interruption between revoking the host and retiring its root would leave the root trusted.
         if !removal.managerRoots.isEmpty {
             for number in [SIGINT, SIGHUP, SIGPIPE] { signal(number, SIG_IGN) }
         }
@@ -112,7 +113,9 @@ struct HostsRemove: Command {
                 + answer.text + notes + work, exitCode: answer.exitCode, warning: answer.warning)
     }
 
-    /// - Parameter doubtful: keys that several hosts call their own, or none.
+    /// Formats the warnings about workloads that couldn't be signed again, and about keys that weren't revoked.
+    ///
+    /// - Parameter doubtful: keys that are claimed by several hosts, or by none.
     private static func notes(_ left: [String], _ doubtful: [[UInt8]]) -> String {
         var notes: [String] = []
         if !left.isEmpty {

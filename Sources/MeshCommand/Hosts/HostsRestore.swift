@@ -1,7 +1,7 @@
-// A host made again from its backup.
+// Implements `mesh hosts restore`, which recreates a host from its backup.
 //
-// The archive is unpacked into a directory of its own first. Only once its last piece has proved it whole do its parts take
-// the places of those that are here, which are moved aside.
+// The archive is first unpacked into a temporary directory. Only after its last chunk has shown it to be complete do its contents
+// replace the existing files, which are moved aside.
 
 import ArgumentParser
 import Glibc
@@ -53,7 +53,7 @@ struct HostsRestore: Command {
         var notes = aside.map { ["the previous data is in \($0)"] } ?? []
         notes += try HostsRestore.writeNodeFile(label, paths)
 
-        // A first runner moves this user's node, and so comes before it.
+        // Connect to the runner before starting the node, because the first runner to start moves this user's node.
         _ = try RunnerClient.connectIfWorkloadsExist(options.directories.value)
         DomainPart.takeAgain(options.directories)
         let node = try RunningNode(options.directories.value)
@@ -98,7 +98,7 @@ struct HostsRestore: Command {
             """
         let pipe = ToolRun.Pipe(STDIN_FILENO) { [file] (pipe) throws(CommandError) in
             while let piece = sealed.next() {
-                // Where tar has ended, it says why.
+                // Stop silently if tar has exited, because tar reports the error itself.
                 guard !piece.isEmpty, FileBytes.write(piece, to: pipe) else { return }
             }
             throw CommandError(
@@ -112,9 +112,9 @@ struct HostsRestore: Command {
         }
     }
 
-    /// - Returns: the directory with what was here; nil where there was nothing.
+    /// Moves the restored files into place. Returns the directory that now holds the previous files, or nil if there were none.
     private func replace(from draft: String, _ paths: MeshPaths) throws(CommandError) -> String? {
-        // The node's user may have another number on this machine.
+        // Change the owner, because the node's user may have a different uid on this machine.
         if paths.domain != paths.state, let owner = FileStatus(paths.domain)?.owner {
             _ = try ToolRun.run(["chown", "-hR", "\(owner):", "--", draft + "/system"])
             guard Durable.syncDisk(of: draft) else { throw DiskSpace.failure(draft) }
@@ -128,12 +128,13 @@ struct HostsRestore: Command {
             try KeyFiles.move("\(paths.state)/\(name)", "\(aside)/\(name)")
         }
         for name in names { try KeyFiles.move("\(draft)/\(name)", "\(paths.state)/\(name)") }
-        // A node that the system has started again meanwhile has read the former files.
+        // Stop the node again, because if the system has restarted it in the meantime, it has read the old files.
         DomainChange.endNode(paths)
         return FileStatus(aside) == nil ? nil : aside
     }
 
-    /// The noted time is later than the backup and any restoration recorded in it, whatever this machine's clock says.
+    /// Records a signed restoration time that is later than the backup and any earlier restoration in it, regardless of this
+    /// machine's clock.
     private static func noteRestoration(after label: BackupLabel, _ paths: MeshPaths) throws(CommandError) {
         let issuer = SigningKeyPair(seed: try KeyFiles.key(paths.issuerKeyFile))
         let former =
@@ -142,7 +143,7 @@ struct HostsRestore: Command {
         try KeyFiles.replace(paths.restoredFile, HostRestoration(at: time, signedBy: issuer).encoded)
     }
 
-    /// The node listens at all addresses of this machine, where it was bound to one of the original's.
+    /// Restores the node's config file. A listen address specific to the original machine is replaced by the wildcard address.
     private static func writeNodeFile(_ label: BackupLabel, _ paths: MeshPaths) throws(CommandError)
         -> [String]
     {

@@ -1,4 +1,4 @@
-// Opens this host to others, and words the join token.
+// Makes this host accept joining hosts, and formats the join token.
 
 import ConfigFiles
 import Deployments
@@ -37,7 +37,7 @@ struct Invitation {
                 "a join token is valid for ten minutes at most, not for \(ttl)",
                 fix: "omit --ttl, or invite containers with --guests")
         }
-        // A first runner moves this user's node, and so comes before that is asked.
+        // Start the runner before contacting the node, because the first runner to start moves this user's node.
         if !patterns.isEmpty { _ = try? RunnerClient.started(directories) }
         let paths = directories.paths
         let listening = try ListeningPort(paths, desired: port)
@@ -79,7 +79,8 @@ struct Invitation {
         return answer
     }
 
-    /// - Returns: the bundle that the issuer keeps for the joining hosts, whose hash belongs in the join token.
+    /// Registers the invitation with the issuer. Returns the trust bundle that the issuer will give to joining hosts, whose hash
+    /// goes into the join token.
     private static func open(_ invitation: HostOrder, _ paths: MeshPaths) throws(CommandError) -> TrustBundle
     {
         var before = try TrustFiles(paths)?.bundle

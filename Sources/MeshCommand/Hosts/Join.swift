@@ -50,12 +50,12 @@ struct Join: Command {
 
     @Option(help: "File with guest tokens, one on each line.", completion: .file()) var file: String?
 
-    /// mesh-launch names its workload, so that a token for other workloads is skipped.
+    /// The workload that mesh-launch is starting, so that guest tokens for other workloads are skipped.
     @Option(help: .private) var workload: String?
 
     @OptionGroup var options: ReportOptions
 
-    /// How long a new manager waits for its keys, and again for its admission.
+    /// The time that a new manager waits for its keys, and then again for its admission as a manager.
     private static let managerSeconds: Int = 15
 
     func validate() throws {
@@ -74,7 +74,7 @@ struct Join: Command {
         if !leave, let current, let former = HostMembership.invalidIssuer(current) {
             return try renew(former, of: current.bundle, by: code)
         }
-        // mesh's own workloads for this domain end with it, and begin again in the next.
+        // Stop mesh's internal workloads for the current domain. They are started again in the new one.
         if leave || !code.isOfSameDomain(current) { try DomainPart.leave(options.directories) }
         var work = try JoiningWork(options.directories)
         let answer = Result { try join(code, current, &work) }
@@ -93,7 +93,7 @@ struct Join: Command {
             tokens: tokens, name: host ?? Join.ownName(),
             workload: try workload.map(WorkloadName.init(argument:)), paths: paths)
         let (issuer, isNew) = try join.run()
-        // Launches need the token for renewals, and find it here unless MESH_JOIN_FILE names it.
+        // Save the tokens unless MESH_JOIN_FILE already names their file, because launchers need them to renew the certificate.
         let variable: String? = getenv(MeshPaths.joinFileName).map { String(cString: $0) }
         let isKnownToLaunches: Bool = file != nil && [variable, paths.savedGuestTokenFile].contains(file)
         if !isKnownToLaunches {
@@ -142,7 +142,8 @@ struct Join: Command {
         let isLinked = try node.isLinked(within: 10)
         let isReachable = isLinked ? try node.isReachable(within: 4) : nil
         let mayOperate: Bool = isLinked && grant.issuer.names.contains(.everything)
-        // An inviter that has promised the role will sign the keys. Any other may never do so.
+        // Wait longer if the inviter has promised the manager role, because it will then sign the keys. Another inviter may never
+        // do so.
         let seconds: Int = isInvited ? Join.managerSeconds : 4
         let operates: Bool = mayOperate && Join.hasKeys(paths, within: seconds)
         let manages =
@@ -158,7 +159,7 @@ struct Join: Command {
         return options.json ? outcome.json : outcome.text
     }
 
-    /// The host keeps its key, and so all that the domain knows of it.
+    /// Renews this host's invalid certificate with a join token. The host keeps its key, and so its identity in the domain.
     private func renew(_ former: Certificate, of bundle: TrustBundle, by code: JoinToken) throws
         -> CommandOutput
     {
@@ -176,7 +177,7 @@ struct Join: Command {
         let request = TrustRequest(host: name, issuerKey: key.publicKey)
         let call = try JoinCall(code, request, signedBy: key, former: former)
         let (grant, inviter, _) = try call.admission(by: code, of: key.publicKey)
-        // An inviter of 0.2.0 takes the request for that of a new host.
+        // Verify that the identity is unchanged, because an inviter on release 0.2.0 treats a renewal as a new host's request.
         guard grant.bundle.id == bundle.id, grant.issuer.subject == former.subject else {
             throw CommandError(
                 "\(inviter) hasn't renewed the certificate of \(name) in \(bundle.trustDomain); "
@@ -198,7 +199,7 @@ struct Join: Command {
         return options.json ? outcome.json : outcome.text
     }
 
-    /// The checks that can be made before dialling.
+    /// Performs the checks that are possible before connecting to the inviter.
     private func refuse(
         _ code: JoinToken, _ current: TrustFiles?, but managed: [WorkloadName], _ paths: MeshPaths
     ) throws(CommandError) {
@@ -229,7 +230,8 @@ struct Join: Command {
         }
     }
 
-    /// The node gets the keys signed by the host with the root, which a host of an earlier release doesn't do.
+    /// Waits for this host's operator and policy keys, and returns whether they arrived. The node gets them signed by the host
+    /// that has the root, unless that host runs an earlier release.
     private static func hasKeys(_ paths: MeshPaths, within seconds: Int) -> Bool {
         let deadline = MonotonicTime.awakeMilliseconds() + seconds * 1000
         while MonotonicTime.awakeMilliseconds() < deadline {
@@ -244,7 +246,7 @@ struct Join: Command {
     }
 }
 
-/// The outcome of a join, as text.
+/// The outcome of a join, formatted as text or JSON.
 private struct JoinReport {
     let grant: TrustGrant
     let inviter: String
@@ -259,10 +261,10 @@ private struct JoinReport {
     let manages: Bool
     let unit: NodeUnit
     var isRenewal = false
-    /// The token makes this host a manager, and the inviter hasn't admitted it in time.
+    /// Whether the token makes this host a manager, but the inviter didn't admit it as one in time.
     var lacksRole: Bool = false
 
-    /// Empty if the join is complete.
+    /// A warning about what is still missing, or empty if the join is complete.
     private var warning: String {
         guard isLinked else {
             return

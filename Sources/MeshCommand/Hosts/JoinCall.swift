@@ -1,4 +1,5 @@
-// The joining host's call to its inviter. Dials all of the join token's addresses at once; the first that knows the token wins.
+// The joining host's request to its inviter. Connects to all of the join token's addresses in parallel, and uses the first that
+// recognizes the token.
 
 import HostClient
 import HostSupport
@@ -8,11 +9,11 @@ import SidecarProtocol
 import SystemIO
 
 struct JoinCall {
-    /// Where the answer came from.
+    /// The address from which the answer came.
     let address: JoinToken.Address
     let answer: JoinAnswer
 
-    /// - Parameter former: the expired certificate of a host that asks to be renewed.
+    /// - Parameter former: the host's expired certificate, if it is requesting a renewal.
     init(_ code: JoinToken, _ request: TrustRequest, signedBy key: SigningKeyPair, former: Certificate? = nil)
         throws(CommandError)
     {
@@ -29,7 +30,7 @@ struct JoinCall {
         throw dialler.failure(isForGuests: false)
     }
 
-    /// The answer, if it admits this key to the domain that the token names.
+    /// Validates and returns the inviter's grant. Throws unless it admits `key` to the domain that the token names.
     func admission(by code: JoinToken, of key: SigningPublicKey) throws(CommandError) -> (
         grant: TrustGrant, inviter: String, manages: Bool
     ) {

@@ -17,7 +17,7 @@ struct JoinDialler {
 
     struct Target {
         let address: JoinToken.Address
-        /// The next handshake is tried if the host doesn't know the previous one.
+        /// The handshakes to try in order. The next one is tried if the host doesn't recognize the previous one.
         let handshakes: [Handshake]
     }
 
@@ -27,7 +27,7 @@ struct JoinDialler {
         case over(Outcome)
     }
 
-    /// Why an address led to nothing; what was nearest to success comes last.
+    /// The reason why a connection attempt failed, ordered from furthest to closest to success.
     private enum Outcome: Int, Comparable {
         case unknownName, unreachable, silent, refused, strange
         static func < (left: Outcome, right: Outcome) -> Bool { left.rawValue < right.rawValue }
@@ -69,13 +69,13 @@ struct JoinDialler {
     private var nextStart: Int = 0
     private var attempts: [Attempt] = []
 
-    /// - Parameter interval: the milliseconds that each address gets before the next address is dialled too.
+    /// - Parameter interval: the delay in milliseconds before the next address is also dialled.
     init(_ targets: [Target], interval: Int = 0) {
         waiting = targets[...]
         self.interval = interval
     }
 
-    /// Returns nil once every address has answered, failed or timed out.
+    /// Waits for the next answer. Returns nil once every address has answered, failed or timed out.
     mutating func nextAnswer() -> (address: JoinToken.Address, secret: InvitationSecret, message: [UInt8])? {
         while true {
             let now: Int = MonotonicTime.awakeMilliseconds()
@@ -104,7 +104,7 @@ struct JoinDialler {
         }
     }
 
-    /// Nil, once, for a name that nobody knows.
+    /// Resolves an address to endpoints. Returns `[nil]` if its name doesn't resolve.
     private static func endpoints(of address: JoinToken.Address) -> [Endpoint?] {
         guard case .name(let name, let port) = address else {
             if case .endpoint(let endpoint) = address { return [endpoint] }
@@ -130,7 +130,7 @@ struct JoinDialler {
                 return nil
             }
             guard let piece = Socket.receive(from: attempt.socket, atMost: 16_384) else {
-                // A caller with the wrong join token gets no answer.
+                // Treat a closed connection as an unknown token, because a host doesn't answer a caller with the wrong join token.
                 attempt.state = .over(.strange)
                 return nil
             }
@@ -148,12 +148,12 @@ struct JoinDialler {
         }
     }
 
-    /// The output is far smaller than a socket's buffer.
+    /// Sends the session's pending output. Partial writes aren't handled, because the output is far smaller than a socket's buffer.
     private static func flush(_ attempt: Attempt) {
         _ = Socket.send(attempt.session?.takeOutput() ?? [], to: attempt.socket)
     }
 
-    // MARK: Failure
+    // MARK: Error reporting
 
     /// Explains why no address has answered.
     func failure(isForGuests: Bool) -> CommandError {

@@ -1,4 +1,4 @@
-// The join token as it reaches this command: in one word or several, whole or with the rest on the next lines.
+// Reads the join token, which may be given as one argument or several, and may continue on standard input.
 
 import Glibc
 import HostSupport
@@ -6,11 +6,13 @@ import SidecarProtocol
 import SystemIO
 
 enum JoinTokenInput {
-    /// - Parameter words: of the command line; without any the join token is read from standard input.
-    /// - Returns: also the whole text, which may end with a guest token's further addresses.
+    /// Reads and parses a join token.
+    ///
+    /// - Parameter words: the command-line arguments. If empty, the token is read from standard input.
+    /// - Returns: the token, and the whole text, which may end with a guest token's extra addresses.
     static func read(_ words: [String]) throws(CommandError) -> (code: JoinToken, text: String) {
         var words = words[...]
-        // Somebody may have pasted the whole command.
+        // Skip a leading prompt and command name, in case the user pasted the whole command.
         while let first = words.first, ["$", "#", "sudo", "mesh", "join"].contains(first) {
             words = words.dropFirst()
         }
@@ -22,7 +24,8 @@ enum JoinTokenInput {
             do throws(InvitationTextError) {
                 return (try JoinToken(typed: String(text.prefix { $0 != "#" })), text)
             } catch {
-                // A shell takes the first line of what was pasted for the command, and leaves the others.
+                // Read the rest of an incomplete token from standard input, because a shell uses only the first pasted line as
+                // the command.
                 let isUnfinished =
                     switch error {
                     case .empty, .incomplete: true
@@ -34,7 +37,8 @@ enum JoinTokenInput {
         }
     }
 
-    /// Nil at the end, and where nothing waits after a join token that the command line has begun.
+    /// Reads more text from standard input. Returns nil at end of input, or if the token began on the command line and no input
+    /// is pending.
     private static func more(isBegun: Bool) -> String? {
         guard Poll.wait(for: .input(STDIN_FILENO), milliseconds: isBegun ? 200 : -1) == .ready else {
             return nil

@@ -1,5 +1,6 @@
-// The work of a host that joins another domain. Its identities change, so it ends first. Afterwards it starts again,
-// unless the domain has the name. On a host that may operate the domain it becomes the domain's, as an inviting host's does.
+// Handles a host's workloads while it joins another domain. They are stopped first, because their identities change. Afterwards
+// they are restarted, unless the domain already uses their names. If the host may operate the domain, they are transferred to it,
+// as an inviting host's are.
 
 import AgentLogic
 import Deployments
@@ -14,7 +15,7 @@ import Workloads
 
 struct JoiningWork {
     private let directories: DirectoryOptions
-    /// All that this host runs by orders of its own, mesh's own workloads included.
+    /// All workloads that this host runs under its own deployment orders, including mesh's internal ones.
     let managed: [WorkloadName]
     private var stopped: [WorkloadName] = []
 
@@ -41,8 +42,10 @@ struct JoiningWork {
         try own.waitUntilEnded(managed)
     }
 
-    /// - Parameter hasJoined: else the host is still in its former domain.
-    /// - Returns: lines for the person who joins.
+    /// Restarts the stopped workloads.
+    ///
+    /// - Parameter hasJoined: false if the join failed, and the host is still in its previous domain.
+    /// - Returns: messages for the user.
     mutating func resume(hasJoined: Bool) -> String {
         guard !stopped.isEmpty else { return "" }
         defer { stopped = [] }
@@ -60,7 +63,8 @@ struct JoiningWork {
             }
             try executor.run(.change(.restart, WorkloadSelection(names, in: .host)))
             let answer = executor.answer(json: false)
-            // This host's orders could replace those of a domain that isn't heard yet.
+            // Don't transfer workloads to a domain whose state hasn't arrived yet, because this host's deployment orders could
+            // replace the domain's.
             let domain = hasJoined && taken != nil ? try DomainHosts(own.runner) : nil
             let notes = domain.map { OwnWork.share(with: $0, directories.value) } ?? []
             return answer.text + answer.warning + notes.map { Table.visible($0) + "\n" }.joined()

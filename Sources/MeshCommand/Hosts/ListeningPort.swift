@@ -1,4 +1,4 @@
-// The port at which other hosts connect to this one, and its line in the node's config file.
+// The port on which this host accepts connections from other hosts, and the `listen` entry for it in the node's config file.
 
 import Glibc
 import HostSupport
@@ -14,7 +14,7 @@ struct ListeningPort {
     /// The `listen` value to write; nil if the file already names a port.
     private let listen: String?
 
-    /// - Parameter desired: where the config file names none; nil for the first free one.
+    /// - Parameter desired: the port to use if the config file has none, or nil for the first free port.
     init(_ paths: MeshPaths, desired: UInt16?) throws(CommandError) {
         file = paths.nodeConfigurationFile
         let configuration = try NodeFile.configuration(file)
@@ -31,13 +31,13 @@ struct ListeningPort {
         listen = try ListeningPort.free(port)
     }
 
-    /// The usual port, or the next that no other program has: each user of a host may have a mesh.
+    /// The default port, or the next free one, because each user of a machine may run a separate mesh.
     private static var firstFree: UInt16 {
         let usual = JoinToken.Address.usualPort
         return (usual..<usual + 100).first { (try? free($0)) != nil } ?? usual
     }
 
-    /// The address to listen at: of both families, or of IPv4 alone where the kernel has no other.
+    /// Checks that `port` can be bound, and returns its wildcard listen address: dual-stack, or IPv4 only if the kernel lacks IPv6.
     static func free(_ port: UInt16) throws(CommandError) -> String {
         var code: Int32 = 0
         for (address, text) in [(IPAddress(high: 0, low: 0), "[::]"), (IPAddress(v4: 0), "0.0.0.0")] {

@@ -15,7 +15,8 @@ struct NewMachine {
 
     var name: String { host.name }
 
-    /// Begins each script. `lasting` runs a step that neither a broken connection ends nor a second try overtakes.
+    /// The start of each remote script. Its shell function `lasting` runs a step under a lock, so that the step survives a broken
+    /// connection and a retry waits for it.
     private static let prelude = """
         set -e; here=$HOME/.cache/mesh-add; mkdir -p "$here"; cd "$here"; \
         lasting() { trap "" HUP; flock -o lock "$@" >said 2>&1 || { tail -n 12 said >&2; exit 1; }; }
@@ -29,7 +30,7 @@ struct NewMachine {
         ! command -v mesh >/dev/null || [ -e unfinished ] || echo "digest=$(sha256sum <"$(command -v mesh)" | cut -c 1-64)"
         """
 
-    /// - Parameter socket: by which all steps share one login.
+    /// - Parameter socket: the path of the ssh control socket through which all steps share one login.
     init(_ host: SSHHost, sharing socket: String, isQuiet: Bool) {
         (self.host, self.isQuiet) = (host, isQuiet)
         self.host.options = [
@@ -43,7 +44,7 @@ struct NewMachine {
         if !isQuiet { try? StandardOutput.write(Array((Table.visible("\(name): \(step)") + "\n").utf8)) }
     }
 
-    /// - Returns: the script's lines of the form `NAME=VALUE`. A login may print others.
+    /// Runs a script on the machine, and returns its `NAME=VALUE` output lines. Other lines, which a login may print, are ignored.
     @discardableResult
     private func run(_ step: String, _ script: String, _ arguments: [String] = [], input: ToolRun.Pipe? = nil)
         throws(CommandError)
@@ -89,14 +90,15 @@ struct NewMachine {
             let next: () throws -> [UInt8] = file.pieces()
             while let piece = try? next(), !piece.isEmpty, FileBytes.write(piece, to: pipe) {}
         }
-        // An earlier try may still be installing its own file.
+        // Use a unique file name, because an earlier attempt may still be installing its own file.
         let parcel = "release-\(UInt32.random(in: 0 ... .max)).deb"
         try run(
             "the transfer",
             "cat >\"$2\" && echo \"$1  $2\" | sha256sum -c --quiet >&2 || { rm -f \"$2\"; exit 1; }",
             [file.digest, parcel], input: upload)
         report("installing mesh and its dependencies")
-        // sudo may ask for a password, on a terminal. An ordinary user's services outlast the login only with lingering.
+        // Allocate a terminal if sudo may prompt for a password. The script also enables lingering, which a non-root user's
+        // services need to survive a logout.
         let asks: Bool = facts["user"] != "0" && isatty(STDIN_FILENO) == 1
         let script = """
             \(NewMachine.prelude); root=; [ "$(id -u)" = 0 ] || { sudo true || { rm -f "$2"; exit 1; }; root=sudo; }; \
@@ -114,7 +116,7 @@ struct NewMachine {
 
     // MARK: Joining
 
-    /// The machine's name in this host's domain; nil where it is in none, or in another.
+    /// Returns the machine's host name in this host's domain, or nil if it isn't in this domain.
     func membership(_ paths: MeshPaths) throws -> String? {
         guard let domain = try TrustFiles(paths)?.bundle.id else { return nil }
         return try run(

@@ -1,4 +1,4 @@
-// The node's config file, as `mesh invite` and `mesh join` change it: a line of their own, the others as they are.
+// Edits the node's config file for `mesh invite` and `mesh join`. Only the affected keys are rewritten; all other lines are preserved.
 
 import ConfigFiles
 import Glibc
@@ -10,7 +10,7 @@ import SystemIO
 import Workloads
 
 enum NodeFile {
-    /// An empty one where there is no file.
+    /// Reads the node's configuration. Returns an empty configuration if the file doesn't exist.
     static func configuration(_ file: String) throws(CommandError) -> NodeConfiguration {
         guard FileStatus(file) != nil else { return NodeConfiguration() }
         return try read(try FileContent.read(file, atMost: Limits.configurationBytesMaximum + 1), file)
@@ -27,7 +27,7 @@ enum NodeFile {
         }
     }
 
-    /// Adds what the file doesn't have yet.
+    /// Adds the listen addresses and seeds that the file doesn't contain yet.
     static func add(listen: [String], seeds: [String], to file: String) throws(CommandError) {
         let old = try configuration(file)
         var new = old
@@ -38,7 +38,7 @@ enum NodeFile {
         guard new != old else { return }
         let bytes = FileStatus(file) == nil ? [] : try FileContent.read(file, atMost: .max)
         let text = changed(String(decoding: bytes, as: UTF8.self), from: old, to: new)
-        // A file with an unusual layout is left for its owner to change.
+        // Verify the edit by parsing it. If the file has an unusual layout, the user has to edit it manually.
         guard (try? read(Array(text.utf8), file)) == new else {
             throw CommandError(
                 "cannot edit \(file) automatically because of its formatting",
@@ -48,7 +48,7 @@ enum NodeFile {
         try write(Array(text.utf8), to: file)
     }
 
-    /// The file holds no secret, and a node for all users runs as a user of its own.
+    /// Writes the file as world-readable, because it holds no secret, and a node shared by all users runs as a separate user.
     static func write(_ bytes: [UInt8], to file: String) throws(CommandError) {
         try KeyFiles.makeDirectory(String(file[..<(file.lastIndex(of: "/") ?? file.startIndex)]))
         try KeyFiles.replace(file, bytes)
@@ -66,7 +66,7 @@ enum NodeFile {
         "\(name): [\(entries.map { "\"\($0)\"" }.joined(separator: ", "))]"
     }
 
-    /// The text with a new line for each list that differs, in the place of the old one.
+    /// Returns `text` with the entry of each changed list replaced in place, or appended if it is missing.
     static func changed(
         _ text: String, from old: NodeConfiguration, to new: NodeConfiguration
     ) -> String {

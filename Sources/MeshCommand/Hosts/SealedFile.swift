@@ -1,4 +1,4 @@
-// A file that `PassphraseSeal` has written, and the passphrase as a person gives it.
+// Reads and writes a passphrase-encrypted file (see `PassphraseSeal`), and obtains the passphrase from the user.
 
 import ArgumentParser
 import Glibc
@@ -15,7 +15,9 @@ struct PassphraseOptions: ParsableArguments {
 
     static let lengthMinimum = 12
 
-    /// - Parameter isNew: it is asked for twice, and mustn't be short.
+    /// Reads the passphrase from a file or the terminal.
+    ///
+    /// - Parameter isNew: whether this is a new passphrase, which is prompted for twice and has a minimum length.
     func read(isNew: Bool) throws(CommandError) -> [UInt8] {
         let passphrase: [UInt8]
         if let passphraseFile {
@@ -50,7 +52,7 @@ final class SealedFile {
     private let descriptor: Int32
     private var seal: PassphraseSeal
 
-    /// Makes a new file, for its owner alone.
+    /// Creates a new encrypted file that only its owner can access.
     init(creating path: String, passphrase: [UInt8]) throws(CommandError) {
         let salt = try KeyFiles.random().withUnsafeBytes { Array($0.prefix(PassphraseSeal.saltByteCount)) }
         seal = try SealedFile.seal(PassphraseSeal.header(salt: salt), passphrase)
@@ -89,7 +91,7 @@ final class SealedFile {
         return seal
     }
 
-    /// An empty piece is the last one, and waits until all is on the disk.
+    /// Encrypts and appends a chunk. An empty chunk marks the end of the file, and syncs it to disk.
     func write(_ piece: [UInt8]) throws(CommandError) {
         guard FileBytes.write(seal.seal(piece), to: descriptor), !piece.isEmpty || fsync(descriptor) == 0
         else {
@@ -97,7 +99,7 @@ final class SealedFile {
         }
     }
 
-    /// Empty at the end; nil where the passphrase is another, or the file is damaged.
+    /// Reads and decrypts the next chunk. Returns an empty chunk at the end, and nil if the passphrase is wrong or the file is damaged.
     func next() -> [UInt8]? {
         PassphraseSeal.length(FileBytes.read(descriptor, upTo: 4) ?? []).flatMap {
             seal.open(FileBytes.read(descriptor, upTo: $0) ?? [])

@@ -1,5 +1,5 @@
-// Carries the workloads' data at state.mesh into another trust domain, by export and import: a state belongs to one domain, and a
-// replica of another is never served.
+// Migrates the workloads' data at state.mesh to another trust domain by exporting and importing it. A state store belongs to one
+// domain, and a replica from another domain is never served.
 
 import ArgumentParser
 import Glibc
@@ -19,7 +19,7 @@ struct StateMigration {
     private let paths: MeshPaths
     private let directory: String
     private var kept: [Kept] = []
-    /// For the person at the terminal.
+    /// Messages to show to the user.
     private(set) var notes: [String] = []
 
     init(_ paths: MeshPaths) {
@@ -27,7 +27,8 @@ struct StateMigration {
         directory = "\(paths.state)/state.moved-\(KeyFiles.now().seconds)"
     }
 
-    /// Writes each state into a file, under its old domain still. A state that can't be read is reported, and stays.
+    /// Exports each state store to a file, while the host is still in its old domain. A store that can't be read is reported and
+    /// left in place.
     mutating func export() throws(CommandError) {
         let data = paths.state + "/data"
         for namespace in FileBytes.names(in: data) {
@@ -52,7 +53,7 @@ struct StateMigration {
         }
     }
 
-    /// In the new domain: the old replicas are moved aside, and new ones made of the files.
+    /// Moves the old replicas aside, and creates new ones from the exported files. Call this once the host is in the new domain.
     mutating func moveIn(_ directories: DirectoryOptions) throws(CommandError) {
         for state in kept {
             let old = paths.stateDataDirectory(state.workload)

@@ -1,4 +1,4 @@
-// Sidecars' reports on their certificates (`GET /identity`), and the order to renew them.
+// Requests sidecars' reports on their certificates (`GET /identity`), and requests certificate renewals.
 
 import Glibc
 import HostClient
@@ -14,7 +14,7 @@ struct IdentityReport {
     let instance: Instance
     let report: Result<JSON, IdentityFailure>
 
-    /// Asks all instances for their reports at once.
+    /// Requests the reports of all instances in parallel.
     static func ask(_ instances: [Instance]) -> [IdentityReport] {
         let answers = AdminClient.ask(instances.map { ($0.socket, .get("/identity")) })
         return zip(instances, answers).map { instance, answer in
@@ -33,12 +33,13 @@ struct IdentityReport {
     }
 }
 
-/// The order to renew the certificate at once.
+/// Requests sidecars to renew their certificates immediately.
 enum RenewalOrder {
-    /// How long a sidecar and its issuer may take, in milliseconds.
+    /// The time that a sidecar and its issuer get for a renewal, in milliseconds.
     static let timeout = 5_000
 
-    /// The new reports, or why there is none, in the order of the instances.
+    /// Requests a renewal from each instance, and waits for it. Returns each instance's new report or failure, in the order of
+    /// `instances`.
     static func give(_ instances: [Instance]) -> [Result<JSON, IdentityFailure>] {
         let orders = AdminClient.ask(instances.map { ($0.socket, .post("/renew")) }).map(IdentityReport.read)
         var results: [Result<JSON, IdentityFailure>?] = orders.map { order in
@@ -59,7 +60,7 @@ enum RenewalOrder {
         return results.map { $0 ?? .failure(IdentityFailure(text: "has no new certificate after 5 s")) }
     }
 
-    /// Nil while it isn't decided.
+    /// Returns the result of a renewal by comparing the current report with the earlier one, or nil while the renewal is pending.
     private static func judge(
         _ report: Result<JSON, IdentityFailure>, since before: JSON
     ) -> Result<JSON, IdentityFailure>? {

@@ -89,7 +89,7 @@ struct IdentityRevoke: Command {
         }
         if let instance = [UInt8](hex: text).flatMap(InstanceID.init) { return .instance(instance) }
         let name = text.contains("/") ? text : "default/\(text)"
-        // The first digits of an instance's id may be a workload's name too; one that runs decides.
+        // A prefix of an instance id may also be a workload's name. A running workload with that name takes precedence.
         if !text.contains("/"),
             !(running.map(\.workload) + guests.map(\.workload.description)).contains(name), text.count >= 4
         {

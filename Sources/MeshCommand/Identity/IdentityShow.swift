@@ -96,7 +96,7 @@ struct IdentityShow: Command {
             executable["interpreter"].text.map {
                 "\($0), sha256 \(executable["interpreter_sha256"].text ?? "not known")"
             })
-        // The facts table has no titles, so its header is just a newline.
+        // Drop the header, which is only a newline because the columns have no titles.
         return String(facts.text.dropFirst())
     }
 }

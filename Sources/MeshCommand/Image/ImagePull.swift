@@ -52,7 +52,7 @@ struct ImagePull: Command {
                 outcomes.add(image, "is here, \(Amount.bytes(Int(clamping: image.bytes)))")
             } catch { outcomes.fail(name.full, error) }
         }
-        // The parts of an interrupted pull are kept for the next attempt.
+        // Skip the cleanup after a failure, so that the next attempt can reuse the parts of an interrupted pull.
         if !outcomes.hasFailed { try store.clean() }
         return outcomes
     }

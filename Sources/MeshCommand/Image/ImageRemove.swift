@@ -27,7 +27,7 @@ struct ImageRemove: Command {
         return outcomes.answer(json: options.json)
     }
 
-    /// A digest may stand for several names.
+    /// Returns the images that a name or a digest prefix refers to. A digest may match several names.
     static func find(_ text: String, among images: [StoredImage]) throws(CommandError) -> [StoredImage] {
         let full = (try? ImageName(parsing: text))?.full
         if let image = images.first(where: { $0.name == full }) { return [image] }

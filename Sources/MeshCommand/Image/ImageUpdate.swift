@@ -1,9 +1,10 @@
-// `mesh image update`, which a runner starts at the times of `update:`.
+// Implements `mesh image update`, which a runner starts on the schedule in `update:`.
 //
 // Theory of operation
 //
-//   A request by HEAD tells whether the tag has moved. Its image is fetched by its digest alone. A new order pins it, with the former order as its fallback, as `mesh apply`
-//   would send them. The name goes to the new image only once that has proved itself, so other workloads never get one that failed.
+//   An HTTP HEAD request shows whether the tag has moved. The new image is fetched by its digest, without taking the name. A
+//   new deployment order pins it, with the previous order as its fallback, just as `mesh apply` would. The name is assigned
+//   to the new image only after that has run successfully, so that other workloads never get an image that failed.
 
 import ArgumentParser
 import Deployments
@@ -70,7 +71,7 @@ private struct UpdateRound {
     let hosts: DomainHosts
     let isOnce: Bool
     private let directories: MeshDirectories
-    /// Each tag is asked for once, so that all its workloads get the same image.
+    /// The latest image for each tag. Each tag is queried only once, so that all its workloads get the same image.
     private var newest: [ImageName: Result<StoredImage, CommandError>] = [:]
 
     init(hosts: DomainHosts, isOnce: Bool, _ directories: MeshDirectories) {
@@ -95,7 +96,7 @@ private struct UpdateRound {
                 outcomes.fail(name, "was not updated: \(error.what)", fix: error.fix)
             }
         }
-        // Read after the fetching, which may have taken minutes.
+        // Read the deployment orders only after the fetch, because it may have taken minutes.
         var specs: [WorkloadSpec] = []
         for name in fetched {
             guard case .run(let old, false, _)? = try hosts.order(of: name)?.subject else {
@@ -138,7 +139,7 @@ private struct UpdateRound {
                 }
             newest[image] = result
             _ = try result.get()
-            // A person's login has just worked.
+            // Store the registry login for scheduled updates, because it has just worked for a user who ran this command.
             let access = RegistryAccess(paths)
             if !isOnce, access.isFollowed(image) { try access.keep(for: image) }
         }
@@ -160,7 +161,7 @@ private struct UpdateRound {
         return spec
     }
 
-    /// The digests of the last update, whether that has failed, holds, or was rolled back.
+    /// Returns the digests of the last attempted update, whether it succeeded, failed or was rolled back.
     private func tried(_ name: WorkloadName) -> [UInt8]? {
         try? FileContent.read(triedFile(name), atMost: Limits.imageDocumentBytesMaximum)
     }

@@ -1,4 +1,4 @@
-// The values of `--since` and `--until`.
+// Parses the values of `--since` and `--until`.
 
 import ArgumentParser
 import ConfigFiles
@@ -8,7 +8,7 @@ import Primitives
 import Workloads
 
 enum LogTime {
-    /// Returns the prefix of a log's timestamps for a time, or for a duration before `now`.
+    /// Converts a time, or a duration before `now`, to an RFC 3339 string without the final `Z`, for comparison with log timestamps.
     static func prefix(_ text: String, now: WallTime) throws(ValidationError) -> String {
         guard let time = parse(text, now: now) else {
             throw ValidationError(
@@ -40,7 +40,7 @@ enum LogTime {
         return WallTime.rfc3339(seconds: mktime(&parts))
     }
 
-    /// The seconds since 1970 of a date with a zone.
+    /// Returns the seconds since 1970 of a date that includes a time zone, or nil for any other text.
     static func seconds(ofDate text: String) -> Int? {
         date(text).flatMap { date in date.offset.map { date.seconds - $0 } }
     }
@@ -57,7 +57,7 @@ enum LogTime {
                 || fraction.first == "." && fraction.dropFirst().allSatisfy(\.isNumber),
             let seconds = WallTime.seconds(
                 rfc3339: written + String("T00:00:00".dropFirst(written.count - 10)) + "Z"),
-            // A day such as February 30 would otherwise mean a day in March.
+            // Reject a date such as February 30, which would otherwise roll over into March.
             WallTime.rfc3339(seconds: seconds).hasPrefix(written.prefix(10))
         else { return nil }
         guard !zone.isEmpty, zone != "Z" else { return (seconds, zone.isEmpty ? nil : 0) }

@@ -83,7 +83,7 @@ struct Logs: ParsableCommand {
     }
 
     @Flag(help: .hidden) var asCompose: Bool = false
-    /// `NAME=LABEL`, for `LogsReport.containerLabels`.
+    /// `NAME=LABEL` pairs that set each container's prefix in the output. See `LogsReport.containerLabels`.
     @Option(help: .hidden) var container: [String] = []
     @Flag(help: .hidden) var noLogPrefix: Bool = false
     @Flag(name: .ignored("no-color"), help: .hidden) var ignored: Int

@@ -8,7 +8,7 @@ import Orders
 import Planning
 import Workloads
 
-/// The workloads that an order is for.
+/// The command-line arguments that name the managed workloads a command acts on.
 struct ManagedNames: ParsableArguments {
     private static let forms: String =
         "NAME or NAMESPACE/NAME as listed by mesh ps, NAMESPACE/* for a whole namespace, or an applied file"
@@ -18,7 +18,7 @@ struct ManagedNames: ParsableArguments {
 
     @Argument(help: ArgumentHelp(forms + ". May be repeated.")) var names: [String]
 
-    /// The compose project in this directory.
+    /// Returns the compose project of the current directory. Throws if there is none.
     static func project() throws -> ProjectNames {
         guard let project = try ProjectNames(.current()) else {
             throw CommandError(
@@ -28,7 +28,7 @@ struct ManagedNames: ParsableArguments {
         return project
     }
 
-    /// The pattern for all workloads of that project.
+    /// Returns the pattern `NAMESPACE/*`, which matches all workloads of the current directory's compose project.
     static func wholeProject() throws -> String { try project().namespace + "/*" }
 
     /// Resolves the names, and stops, restarts, removes or rolls back their workloads.
@@ -53,7 +53,8 @@ struct ManagedNames: ParsableArguments {
         let domain: DomainHosts? = try DomainHosts(runner)
         var sources: [WorkloadName: String] = [:]
         for work in try DomainHosts(own: runner).placed().works { sources[work.workload] = work.source }
-        // A runner that has just started may not know the domain's orders yet. This host's own don't wait for that.
+        // If the names aren't all local workloads, wait for the domain's deployment orders, which a runner that has just started
+        // may lack.
         if (try? ManagedNames.workloads(names, among: sources)) == nil { try? domain?.waitUntilHeard() }
         for work in try domain?.placed().works ?? [] where sources[work.workload] == nil {
             sources[work.workload] = work.source
@@ -69,7 +70,7 @@ struct ManagedNames: ParsableArguments {
             })
         var selection = WorkloadSelection(groups: [])
         for text in names {
-            // In a domain a name alone is that of the default namespace first.
+            // In a domain, an unqualified name refers to the default namespace first.
             let exact: WorkloadName? =
                 domain == nil ? nil : sources.keys.first { $0.description == "default/\(text)" }
             let found: [WorkloadName] =
@@ -92,9 +93,9 @@ struct ManagedNames: ParsableArguments {
         return executor.answer(json: options.json)
     }
 
-    /// Resolves each name among `sources`, so that no order is sent before all names are known.
+    /// Resolves all names to workloads in `sources`, so that an unknown name fails before any deployment order is sent.
     ///
-    /// - Parameter sources: the file of each workload.
+    /// - Parameter sources: the source file of each workload.
     static func workloads(
         _ names: [String], among sources: [WorkloadName: String]
     ) throws(CommandError) -> [WorkloadName] {
@@ -119,13 +120,13 @@ struct ManagedNames: ParsableArguments {
         return found
     }
 
-    /// An instance stands for its workload.
+    /// Returns the workloads that `text` names. An instance name such as `web.2` selects its workload.
     static func called(_ text: String, among all: [WorkloadName]) -> [WorkloadName] {
         let name = InstanceName(text).workload
         return all.filter { $0.description == name || $0.name == name }
     }
 
-    /// The workloads of `shop/*`, or of a file.
+    /// Returns the workloads selected by a pattern such as `shop/*`, or by a file's path.
     private static func group(_ name: String, among sources: [WorkloadName: String]) -> [WorkloadName] {
         let intruders = ReservedNamespace.intruders(among: sources)
         let sources = sources.filter { !$0.key.isHidden(besides: intruders) }
@@ -137,7 +138,8 @@ struct ManagedNames: ParsableArguments {
             $0.value == spellings.first(where: sources.values.contains)
         }.map(\.key)
         guard applied.isEmpty else { return applied.sorted() }
-        // The file was applied on another host, from another directory.
+        // No workload has this source path, so read the names from the file, which may have been applied from another host or
+        // directory.
         let named = (try? AppliedFiles([file], trustDomain: nil))?.workloads.map(\.spec.workload) ?? []
         return named.filter { sources[$0] != nil }.sorted()
     }

@@ -25,12 +25,13 @@ struct SocketCommand: Command {
 
     @OptionGroup var options: ReportOptions
 
-    /// The address of a unix socket has room for a path of this many bytes.
+    /// The maximum length in bytes of the path in a unix socket address.
     static let pathBytesMaximum: Int = 107
 
     func answer() throws -> CommandOutput {
         let named: [Instance] = try Instance.named(workload, in: options.directories.paths)
-        // An instance whose program has exited may still run beside its successor.
+        // Prefer instances that aren't draining, because a draining instance, whose program has exited, may still run alongside
+        // its replacement.
         let instances: [Instance] = named.allSatisfy(\.isDraining) ? named : named.filter { !$0.isDraining }
         if options.json {
             let list: [JSON] = instances.map {
@@ -66,7 +67,8 @@ struct SocketCommand: Command {
             fix: "run this command in \(runtime) to get a relative path, or set a shorter MESH_RUNTIME_DIR")
     }
 
-    /// A form of `path` that fits a socket's address, for a client whose working directory is `directory`; nil if there is none.
+    /// Returns a form of `path` that fits in a unix socket address, relative to the client's working directory `directory` if
+    /// possible. Returns nil if it is still too long.
     static func shortened(_ path: String, from directory: String) -> String? {
         let prefix: String = directory + "/"
         let short: String = path.hasPrefix(prefix) ? "./" + path.dropFirst(prefix.count) : path

@@ -1,4 +1,5 @@
-// The way that a session takes, for people: straight, called back, or through another host, and why.
+// Describes a session's network path for users (direct, reversed by a callback, or relayed through another host), and the reason
+// for it.
 
 import HostClient
 import Identity
@@ -10,7 +11,7 @@ struct PathText {
     /// Host names by address, for naming relays.
     private let hosts: [String: String]
 
-    /// - Parameter paths: whose node is asked; without one a relay is told by its address.
+    /// - Parameter paths: locates the node that is queried for host names. Without a node, a relay is shown by its address.
     init(_ paths: MeshPaths) {
         let known = (try? NodeQuery.hosts(paths)) ?? []
         hosts = Dictionary(
@@ -18,9 +19,11 @@ struct PathText {
             uniquingKeysWith: { first, _ in first })
     }
 
+    /// Returns the description of a session's path.
+    ///
     /// - Parameters:
-    ///   - path: as a sidecar tells it; nil for one of an earlier version.
-    ///   - obstacle: why it isn't a direct one.
+    ///   - path: the kind of path that the sidecar reports, or nil from a sidecar of an earlier version.
+    ///   - obstacle: the reason why the path isn't direct.
     func text(_ path: String?, _ endpoint: String?, obstacle: String?, isOwnCall: Bool) -> String {
         let place = endpoint ?? "?"
         let reason = obstacle.map { ", since \($0)" } ?? ""

@@ -50,7 +50,7 @@ struct Ping: Command {
                     + "\n")
         }
         for round in 0..<count {
-            // If the first round reached nothing, an immediate retry won't either.
+            // Stop if the first round reached nothing, because an immediate retry would fail too.
             if round > 0, !reports.contains(where: \.isReached) { break }
             let answers = AdminClient.ask(
                 askers.map { ($0.0.socket, .post("/ping", Array($0.1.utf8))) }, timeout: Ping.timeout)
@@ -79,19 +79,20 @@ struct Ping: Command {
         return CommandOutput(text: reports.map { $0.text(texts) }.joined(separator: "\n"), exitCode: exitCode)
     }
 
-    /// A sidecar gives itself 4 s for a session, and 2 for an answer.
+    /// The ping timeout in milliseconds. A sidecar allows 4 s to establish a session, and 2 s for the reply.
     private static let timeout = 8_000
 
-    /// False only for an unconnected callee: an instance can't wait for a workload that it doesn't call.
+    /// Returns false only if `name` is a callee of the instance and isn't connected, because an instance never waits for a
+    /// workload that it doesn't call.
     private static func isConnected(_ instance: Instance, to name: String) -> Bool {
         instance.report["calls"].list.first { $0["target"].text == name }
             .map { $0["state"].text == "connected" } ?? true
     }
 
-    /// The worst outcome sorts first.
+    /// Ranks exit codes so that the worst outcome sorts first.
     private static func rank(_ exitCode: Int32) -> Int { [1: 0, 3: 1][exitCode] ?? 2 }
 
-    /// The target's whole name; nil where it is none.
+    /// Returns the target's `NAMESPACE/NAME`, defaulting to the instance's namespace, or nil if the name is invalid.
     private func name(as instance: Instance) -> String? {
         let parts = target.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
         let namespace = instance.workload.split(separator: "/").first.map(String.init) ?? "default"

@@ -7,11 +7,11 @@ import Primitives
 struct PingReport {
     private let instance: Instance
     private let target: String
-    /// The last answer.
+    /// The sidecar's most recent ping response.
     private var told = JSON.null
     private var failure: String?
     private var roundTrips: [Int] = []
-    /// Small pings were answered, and 4 kB of them weren't.
+    /// Whether small pings were answered but a 4 kB ping wasn't, which indicates an MTU problem.
     private var losesLargePackets = false
     private(set) var isOutsider = false
 
@@ -33,7 +33,7 @@ struct PingReport {
         }
     }
 
-    /// A sidecar of an earlier release doesn't know the request.
+    /// Records the result of the large ping. Errors are ignored, because a sidecar of an earlier release doesn't support the request.
     mutating func addLarge(_ result: Result<AdminAnswer, AdminFailure>) {
         guard case .success(let answer) = result, answer.isOK else { return }
         losesLargePackets = answer.json?["answered"].bool == false
@@ -49,7 +49,7 @@ struct PingReport {
 
     var exitCode: Int32 { isReached ? (isPermitted ? 0 : 3) : 1 }
 
-    // MARK: Text
+    // MARK: Text output
 
     func text(_ paths: PathText) -> String {
         let head = "\(instance.workload) (\(instance.label)) -> \(target): "
@@ -94,7 +94,7 @@ struct PingReport {
         table.text.split(separator: "\n").map { "  \($0)\n" }.joined()
     }
 
-    /// Each instance of a callee, and why one gets no flows.
+    /// A table of the callee's instances, including the reason why an instance receives no flows.
     private var instances: String {
         let connected = told["instances"].list
         let others = told["unconnected"].list

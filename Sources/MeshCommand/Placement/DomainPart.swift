@@ -1,4 +1,4 @@
-// This host's part in what its domain's hosts decide together, when it changes its domain.
+// Stops and restarts this host's participation in its domain's scheduling, when the host changes domains.
 
 import Glibc
 import HostClient
@@ -19,7 +19,7 @@ enum DomainPart {
             for name in names { _ = try runner.ask(.forget(name)) }
             try DomainHosts(own: runner).waitUntilEnded(names)
         }
-        // A host that has just heard of its removal is still ending its programs.
+        // If the host was removed from the domain, wait until it has stopped its programs, which may still be in progress.
         let isDismissed = HostMembership.dismissal(runner.paths) != nil
         if isDismissed {
             try runner.wait(deadline: MonotonicTime.awakeMilliseconds() + 60_000) { () throws(CommandError) in
@@ -29,7 +29,8 @@ enum DomainPart {
         if takesPart || isDismissed { try endCarriers(runner.paths) }
     }
 
-    /// The agent ends with its workload, and has none in a host that takes no part.
+    /// Terminates the internal workloads that carry the host agent's traffic. The agent exits with its workload, which a host
+    /// that doesn't participate in a domain doesn't have.
     private static func endCarriers(_ paths: MeshPaths) throws(CommandError) {
         for _ in 0..<200 {
             let carriers = try Instance.all(in: paths).filter { HostSocket.isCarrier($0.workload) }
@@ -41,7 +42,8 @@ enum DomainPart {
         }
     }
 
-    /// After a renewal. Launches have failed for lack of a certificate, and would wait for up to a minute more.
+    /// Restarts the waiting instances after a certificate renewal. They failed for lack of a certificate, and would otherwise
+    /// back off for up to a minute.
     static func resume(_ directories: DirectoryOptions) throws(CommandError) {
         if let runner = try RunnerClient.connectIfWorkloadsExist(directories.value) {
             for row in try runner.list()
@@ -52,7 +54,8 @@ enum DomainPart {
         takeAgain(directories)
     }
 
-    /// Where the host may run something of others. It joins without, too.
+    /// Starts participating in the domain, if this host may run other hosts' workloads. A failure is only a warning, because the
+    /// host can join without participating.
     static func takeAgain(_ directories: DirectoryOptions) {
         guard DomainHosts.couldTakePart(directories.paths) else { return }
         do {

@@ -99,7 +99,8 @@ struct Drain: Command {
             text: (options.json ? "\(facts)" : text) + "\n", exitCode: 1, warning: answer.warning)
     }
 
-    /// Docker uses the binds of these projects now, so a move would mark its live data as outdated. Only their host knows them.
+    /// Returns the stopped projects on this host that were ejected to docker. Docker now uses their bind mounts, so a move would
+    /// mark live data as outdated. Only their own host knows of them.
     private func ejectedProjects(_ hosts: DomainHosts) throws -> Set<String> {
         let paths: MeshPaths = hosts.runner.paths
         guard host == ImageHost.ownName(paths) else { return [] }
@@ -109,9 +110,9 @@ struct Drain: Command {
         return Set(stopped.map(\.namespace)).filter { KnownProjects(paths).notes(on: $0).isEjected }
     }
 
-    /// Waits until all instances have left that can.
+    /// Waits until all instances that can move have left the host.
     ///
-    /// - Returns: why the others stay.
+    /// - Returns: a reason for each workload that remains.
     private func waitForWork(_ hosts: DomainHosts) throws -> [String] {
         let begin = MonotonicTime.awakeMilliseconds()
         var told: Set<String> = []
@@ -153,20 +154,20 @@ struct Drain: Command {
         }
     }
 
-    /// No other host takes the workloads that this one runs by orders of its own.
+    /// Returns a message for each workload that the drained host manages locally, because no other host can take those over.
     private func ownWork(_ hosts: DomainHosts) throws -> [String] {
         let own = try hosts.all().first { $0.hostStatus.host == host && $0.isAlive }?.hostStatus.details.own
         return (own ?? []).sorted().map { "\($0) stays on \(host), which manages it locally" }
     }
 
-    /// The volumes that still have their home there, whether or not their services run.
+    /// Returns a message for each volume group that is still stored on the drained host, whether or not its services are running.
     private func data(_ hosts: DomainHosts) throws -> [String] {
         try hosts.groups().filter { hosts.scope == .host || $0.home == host }.map {
             "the data of \($0.title) is still on \(host): \($0.volumes.joined(separator: ", "))"
         }
     }
 
-    /// Data of workloads that have left, which hasn't gone with them.
+    /// Returns warnings about data that didn't move with its workload.
     ///
     /// - Parameter before: the host's status before the drain.
     private func dataLeftBehind(since before: HostStatus, _ hosts: DomainHosts) throws -> [String] {
@@ -183,7 +184,7 @@ struct Drain: Command {
         }
         let unseen = specs.filter { $0.imageNames.contains { ImageStore(paths: paths).image($0) == nil } }
         guard !unseen.isEmpty else { return lines }
-        // Only the drained host knows what these images declare. Its status tells within two heartbeats.
+        // Wait two heartbeats for the drained host's status, because only that host knows which volumes these images declare.
         sleep(2)
         let aside = try HostDuty.hostStatus(of: host, hosts).volumes.subtracting(before.volumes).filter {
             volume in
@@ -195,7 +196,8 @@ struct Drain: Command {
     }
 
     private func giveUp(_ hosts: DomainHosts) throws -> CommandOutput {
-        // A host that was given up earlier may still have workloads that wait for it.
+        // Accept an unknown host if workloads still have their home there, because they may be waiting for a host that was
+        // declared off earlier.
         if try !hosts.placed().works.contains(where: { $0.home == host }) {
             try HostDuty.requireKnown(host, hosts)
         }

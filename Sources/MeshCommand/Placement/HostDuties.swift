@@ -1,4 +1,4 @@
-// Commands that set a host's duty and labels: `mesh hosts cordon`, `mesh hosts uncordon` and `mesh hosts label`.
+// Commands that set a host's scheduling status (`duty`) and labels: `mesh hosts cordon`, `mesh hosts uncordon` and `mesh hosts label`.
 
 import AgentLogic
 import ArgumentParser
@@ -81,11 +81,11 @@ struct Label: Command {
 }
 
 extension HostDuty {
-    /// Waits until the host confirms the change, or doesn't answer.
+    /// Sets a host's scheduling status, and waits up to five seconds for the host to confirm it.
     static func set(_ name: String, _ duty: HostStatus.Duty, _ options: ReportOptions) throws -> CommandOutput
     {
         let hosts = try DomainHosts.needed(options.directories.value)
-        // A host that was given up while it was only cut off takes part again by this order.
+        // This change also readmits a host that was declared off while it was only unreachable.
         try HostDuty.requireKnown(name, hosts)
         try hosts.changeHost(name) { $0.duty = duty.rawValue }
         let isDone = try hosts.runner.wait(deadline: MonotonicTime.awakeMilliseconds() + 5_000) {

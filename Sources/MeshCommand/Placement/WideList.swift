@@ -1,4 +1,4 @@
-// `mesh ps --wide`: what all hosts of the domain run, from any of them.
+// Formats `mesh ps --wide`, which shows on any host what all hosts of the domain run.
 
 import AgentLogic
 import Deployments
@@ -14,7 +14,7 @@ struct WideList {
     /// The workloads that no responding host runs.
     let waiting: [PendingWorkload]
     let stopped: [WorkloadName]
-    /// See `ReservedNamespace`.
+    /// User workloads that are in mesh's reserved namespace, and so aren't hidden from the output. See `ReservedNamespace`.
     var intruders: Set<WorkloadName> = []
 
     var text: String {
@@ -46,7 +46,7 @@ struct WideList {
             + (waiting.isEmpty ? "" : "\n" + waiting.map(\.text).joined())
     }
 
-    /// The waiting workloads that not even a silent host has in its list.
+    /// The waiting workloads that no host lists as assigned, not even an unresponsive one.
     private var unclaimed: [PendingWorkload] {
         let claimed = Set(claims.map { $0.0.workload })
         return waiting.filter { !claimed.contains($0.workload) }

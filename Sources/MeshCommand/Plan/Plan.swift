@@ -81,7 +81,7 @@ enum PlanReport {
         return CommandOutput(text: SecretSources.masked(text), exitCode: exitCode)
     }
 
-    /// Workloads in mesh's own namespace, and those whose times can't be told on this host.
+    /// Returns problems for workloads in mesh's reserved namespace, and for workloads whose schedule can't be evaluated on this host.
     static func problems(_ applied: AppliedFiles) -> [ConfigurationProblem] {
         ReservedNamespace.problems(of: applied.workloads)
             + applied.workloads.compactMap { workload in
@@ -93,7 +93,7 @@ enum PlanReport {
             }
     }
 
-    // MARK: Text
+    // MARK: Text output
 
     static func text(_ applied: AppliedFiles) -> String {
         var parts: [String] = []
@@ -127,7 +127,7 @@ enum PlanReport {
         return parts.joined(separator: "\n")
     }
 
-    /// A table for each file, and a summary.
+    /// Formats the findings as one table per file, followed by a summary.
     private static func lines(_ findings: [ComposeFinding]) -> String {
         var files: [String] = []
         for file in findings.map(\.file) where !files.contains(file) { files.append(file) }
@@ -147,7 +147,7 @@ enum PlanReport {
         return text + counts.joined(separator: ", ") + "\n"
     }
 
-    /// Nested keys are omitted if they are applied as written.
+    /// Returns whether a finding is shown. Nested keys are omitted if they are applied as written.
     private static func isTold(_ finding: ComposeFinding) -> Bool {
         let depth = finding.key.split(separator: ".").count
         return finding.fate != .asWritten || depth <= (finding.key.hasPrefix("services.") ? 3 : 1)
@@ -195,7 +195,7 @@ enum PlanReport {
             + (words.count > most ? " and \(words.count - most) more" : "")
     }
 
-    // MARK: JSON
+    // MARK: JSON output
 
     static func json(_ applied: AppliedFiles) -> JSON {
         let findings =

@@ -82,7 +82,7 @@ struct Unlock: Command {
 }
 
 extension PolicyGrammar {
-    /// A pattern on the command line, where a name alone is of the namespace `default`.
+    /// Parses an identity pattern from the command line. An unqualified name belongs to the namespace `default`.
     static func operand(_ text: String, _ paths: MeshPaths) throws(CommandError) -> IdentityPattern {
         try stated { () throws(ConfigurationError) in
             try pattern(

@@ -51,7 +51,7 @@ struct PolicyApply: Command {
         }
         notes += draft.notes
         let rollout = try PolicyRollout(try draft.signed(), paths, within: within)
-        // A sidecar may have been silent during the first check, or may have started since.
+        // Check support again, because a sidecar may not have responded to the first check, or may have started since.
         if let problem = try RequestRuleSupport.problem(with: file.rules, paths) {
             throw CommandError("\(source.file) is signed, but \(problem)", fix: RequestRuleSupport.fix)
         }
@@ -60,10 +60,10 @@ struct PolicyApply: Command {
 }
 
 extension CompiledPolicyFile {
-    /// Adds what the policy in force passes on to the next policy.
+    /// Carries entries of the current policy, such as revocations and locks, over into this one.
     ///
-    /// - Parameter replaces: as `mesh policy apply --replace`.
-    /// - Returns: notes about what was kept.
+    /// - Parameter replaces: whether `--replace` was given, which keeps only the cancellations of guest tokens.
+    /// - Returns: notes about the entries that were kept.
     mutating func inherit(_ paths: MeshPaths, replaces: Bool) throws(CommandError) -> [String] {
         guard let current = PolicyDocument.joined(try HeldPolicy.all(paths)) else { return [] }
         guard replaces else { return carryOver(from: current, at: KeyFiles.now()) }

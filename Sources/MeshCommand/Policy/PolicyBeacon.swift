@@ -53,7 +53,7 @@ struct PolicyBeacon: ParsableCommand {
                 link = try PolicyLink(paths)
                 isTaken = try link?.send(beacon: beacon) ?? false
             }
-            // A node that has ended is no reason to stop: the next one needs beacons too.
+            // Keep going if the node has exited, because the next node needs beacons too.
             if isTaken { sent += 1 }
             try say(sent, isTaken)
             if let count, sent >= count { return }
@@ -61,7 +61,7 @@ struct PolicyBeacon: ParsableCommand {
         }
     }
 
-    /// A key that the policy doesn't name keeps nobody alive; better said now than found out.
+    /// Throws if the current policy doesn't list `key` under `freshness`, because its beacons would have no effect.
     private func check(_ key: SigningPublicKey, _ paths: MeshPaths) throws(CommandError) {
         guard let policy = try HeldPolicy.read(paths) else { return }
         guard policy.document.freshnessKeys.contains(key) else {

@@ -9,7 +9,7 @@ import SidecarProtocol
 import Workloads
 
 struct PolicyChanges {
-    /// A caller and a port that both configurations permit, and whose verdict changes.
+    /// A caller, callee and port that both workloads' configurations permit, and for which the policy's verdict changes.
     struct Pair {
         let from: WorkloadName
         let to: WorkloadName
@@ -33,9 +33,9 @@ struct PolicyChanges {
     let subjects: PolicySubjects
     private let configurations: [WorkloadConfiguration]
 
-    /// From the policy in force to the file's.
+    /// Computes the changes from the current policy to the one in a file.
     ///
-    /// - Parameter replaces: as `mesh policy apply --replace`.
+    /// - Parameter replaces: whether `--replace` was given.
     init(
         to given: CompiledPolicyFile, _ paths: MeshPaths, replaces: Bool = false
     ) throws(CommandError) {
@@ -48,7 +48,7 @@ struct PolicyChanges {
             to: file.document(of: domain, epoch: (current?.head.epoch ?? 0) + 1, at: KeyFiles.now()), paths)
     }
 
-    /// From no policy at all to the one in force.
+    /// Computes the changes from having no policy to the current policy.
     init(of current: SignedPolicy, _ paths: MeshPaths) throws(CommandError) {
         try self.init(from: nil, to: current.document, paths)
     }
@@ -71,13 +71,14 @@ struct PolicyChanges {
         rehearseFlows(instances, after, now)
     }
 
-    /// The next policy as it would decide; it has no hash before it is signed.
+    /// The next policy, compiled for evaluation. The hash is a placeholder, because the policy isn't signed yet.
     var compiled: CompiledPolicy {
         let head = PolicyHead(epoch: next.epoch, hash: next.trustDomain.bytes)
         return CompiledPolicy(next, head: head ?? .initial(of: next.trustDomain))
     }
 
-    /// Nil if the workload doesn't run here.
+    /// Returns whether `workload` declares `port` as HTTP, so that its requests are inspected. Returns nil if the workload
+    /// doesn't run here.
     func isInspected(_ port: ServicePort, of workload: WorkloadName) -> Bool? {
         configurations.first { $0.workload == workload }?.isHTTP(port)
     }
@@ -108,7 +109,7 @@ struct PolicyChanges {
         pairs.sort { ($0.from, $0.to, $0.port) < ($1.from, $1.to, $1.port) }
     }
 
-    /// Each caller and port that the configurations of both ends permit, once.
+    /// Returns a policy query for each distinct caller, callee and port that both ends' configurations permit.
     private func permitted(among configurations: [WorkloadConfiguration]) -> [PolicyQuestion] {
         var seen: Set<String> = []
         var permitted: [PolicyQuestion] = []
@@ -129,7 +130,7 @@ struct PolicyChanges {
         return permitted
     }
 
-    /// Each published port, once, for clients from outside.
+    /// Returns a policy query for outside clients at each distinct published port.
     private func entries(of configurations: [WorkloadConfiguration]) -> [PolicyQuestion] {
         var seen: Set<String> = []
         return configurations.flatMap { configuration in
@@ -147,7 +148,7 @@ struct PolicyChanges {
     ) {
         var seen: Set<String> = []
         for (instance, flow) in Flow.live(of: instances) {
-            // A flow from outside has no id, and only one end reports it.
+            // Count each flow once by its id. A flow from outside has no id, but only one end reports it.
             guard flow.id.isEmpty || seen.insert(flow.id).inserted,
                 let question = question(of: flow, at: instance)
             else { continue }
@@ -157,7 +158,7 @@ struct PolicyChanges {
         }
     }
 
-    /// Nil for what leaves the mesh.
+    /// Returns the policy query for a live flow, or nil if the flow leaves the mesh.
     private func question(of flow: Flow, at instance: Instance) -> PolicyQuestion? {
         guard let to = subjects.subject(of: flow.json["dst"]), let port = flow.port else { return nil }
         if let from = subjects.subject(of: flow.json["src"]) {
@@ -177,7 +178,7 @@ struct PolicyChanges {
 }
 
 extension DecisionPreview {
-    /// Whether both configurations allow a flow, whatever certificates and policies say.
+    /// Returns whether both workloads' configurations allow a flow, ignoring certificates and policies.
     static func permits(
         _ caller: WorkloadConfiguration, _ callee: WorkloadConfiguration, _ port: ServicePort
     ) -> Bool {
@@ -192,12 +193,12 @@ extension DecisionPreview {
 }
 
 extension Flow {
-    /// Whether it carries messages between states, by what permits it.
+    /// Whether the flow carries channel messages between state stores, judging by the rule that permits it.
     var areChannels: Bool {
         json["rule"].text.map { $0.hasPrefix("publishes[") || $0.hasPrefix("subscribes[") } ?? false
     }
 
-    /// Where it leads; nil where the record doesn't say.
+    /// The flow's destination port, or nil if the record doesn't include it.
     var port: ServicePort? {
         guard let number = json["port"].integer.flatMap({ UInt16(exactly: $0) }),
             let flowProtocol = json["protocol"].text.flatMap(FlowProtocol.init(named:))
@@ -206,10 +207,10 @@ extension Flow {
     }
 }
 
-// MARK: - In words
+// MARK: - Output
 
 extension PolicyChanges {
-    /// Whether anything that runs here would notice.
+    /// Whether the change affects any workload or flow on this host.
     var isNoticed: Bool { !pairs.isEmpty || !lost.isEmpty }
 
     var isAudit: Bool { next.mode == .audit }

@@ -22,7 +22,7 @@ struct PolicyCommand: ParsableCommand {
         ])
 }
 
-/// A policy file that a command is given.
+/// The command-line argument that specifies a policy file.
 struct PolicyFileArgument: ParsableArguments {
     @Argument(
         help: "Policy file, or - for standard input.", completion: .file(extensions: ["yaml", "yml"]))
@@ -33,7 +33,7 @@ struct PolicyFileArgument: ParsableArguments {
         try compile(ConfigurationCompiler.content(file, atMost: Limits.policyBytesMaximum), file, paths)
     }
 
-    /// - Parameter file: the name of what `bytes` are the content of.
+    /// - Parameter file: the name of the file that `bytes` came from, for error messages.
     static func compile(
         _ bytes: [UInt8], _ file: String, _ paths: MeshPaths
     ) throws(ConfigurationFailure) -> CompiledPolicyFile {

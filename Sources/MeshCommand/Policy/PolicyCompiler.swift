@@ -1,6 +1,6 @@
 // Compiles a policy file to a `PolicyDocument`, or reports all its errors.
 //
-// A policy belongs to a domain and to no namespace, so that every name in it has both of its parts.
+// A policy belongs to a domain rather than to a namespace, so every name in it is qualified as `NAMESPACE/NAME`.
 
 import ConfigFiles
 import HostSupport
@@ -9,7 +9,7 @@ import Primitives
 import SidecarProtocol
 import Workloads
 
-/// A policy file's content: a document but for its domain, epoch and time of issue.
+/// The content of a policy file: a `PolicyDocument` without its domain, epoch and issue time.
 struct CompiledPolicyFile {
     var mode = PolicyDocument.Mode.enforce
     var unmatched = PolicyDocument.Unmatched.deny
@@ -17,16 +17,16 @@ struct CompiledPolicyFile {
     var rules: [PolicyRule] = []
     var revocations: [PolicyRevocation] = []
     var locks: [PolicyLock] = []
-    /// No key of a file: `mesh policy split` gives them.
+    /// The traffic splits. They are set by `mesh policy split`, and have no key in the file.
     var splits: [TrafficSplit] = []
     var freshnessKeys: [SigningPublicKey] = []
-    /// The lines of `rules`, by their kind, and of `locks`, one each.
+    /// The line number of each rule, grouped by kind, and of each lock.
     var ruleLines: [PolicyRule.Kind: [Int]] = [:]
     var lockLines: [Int] = []
 
-    /// Carries over revocations and unexpired locks, which a file must not end by omitting them.
+    /// Carries over revocations, unexpired locks and traffic splits, so that a file doesn't remove them by omitting them.
     ///
-    /// - Returns: a line for each that was taken over.
+    /// - Returns: a note for each entry that was carried over.
     mutating func carryOver(from document: PolicyDocument, at now: WallTime) -> [String] {
         let revoked = Set(revocations.map(\.subject))
         let locked = Set(locks.map(\.pattern))
@@ -70,19 +70,21 @@ struct PolicyCompiler {
         "mesh-policy", "mode", "unmatched", "discover", "freshness", "rules", "revoke", "locks",
     ]
 
-    /// This host's trust domain, where it is known, and the key that `self` means in `freshness`.
+    /// This host's trust domain, if known, and the key that `self` refers to in `freshness`.
     private let trustDomain: String?
     private let ownKey: SigningPublicKey?
     private let now: WallTime
     private var problems: [ConfigurationProblem] = []
     private var policy = CompiledPolicyFile()
 
+    /// Compiles a policy file.
+    ///
     /// - Parameters:
     ///   - bytes: the file's content.
-    ///   - file: its name, for the error's text.
-    ///   - trustDomain: this host's; without it, a name of three parts is refused.
-    ///   - ownKey: the policy key of this host, where it has one.
-    ///   - now: where a lock's `ttl` begins.
+    ///   - file: the file's name, for error messages.
+    ///   - trustDomain: this host's trust domain. Without it, three-part names are rejected.
+    ///   - ownKey: this host's policy key, if it has one.
+    ///   - now: the time from which a lock's `ttl` is counted.
     static func compile(
         _ bytes: [UInt8], file: String, trustDomain: String? = nil, ownKey: SigningPublicKey? = nil,
         at now: WallTime
@@ -196,7 +198,7 @@ struct PolicyCompiler {
         }
     }
 
-    /// Finds values that are each valid, but not in combination.
+    /// Reports values that are valid individually, but not in combination.
     private mutating func checkMeaning() {
         guard problems.isEmpty, let domain = TrustDomainID([UInt8](repeating: 0, count: 32)) else { return }
         for problem in policy.document(of: domain, epoch: 1, at: now).problems {
@@ -208,7 +210,9 @@ struct PolicyCompiler {
         }
     }
 
-    /// - Parameter location: `deny[3] "name"` or `locks[0]`.
+    /// Returns the line number of a rule or lock.
+    ///
+    /// - Parameter location: its position in the document, such as `deny[3] "name"` or `locks[0]`.
     private func line(of location: String) -> Int {
         let number = location.split(separator: "[").dropFirst().first.flatMap { Int($0.prefix { $0 != "]" }) }
         let kind: PolicyRule.Kind =
@@ -219,7 +223,7 @@ struct PolicyCompiler {
     }
 }
 
-// MARK: - Entries besides rules
+// MARK: - Freshness, revocations and locks
 
 extension PolicyCompiler {
     private mutating func fillFreshness(_ value: YAMLValue) throws(ConfigurationProblem) {

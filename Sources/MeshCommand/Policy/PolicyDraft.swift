@@ -6,17 +6,18 @@ import SidecarProtocol
 import SystemIO
 import Workloads
 
-/// A policy that is about to follow those that are held.
+/// An unsigned policy that is being prepared to succeed the policies that this host holds.
 struct PolicyDraft {
     let key: PolicyKey
     let held: [SignedPolicy]
     var document: PolicyDocument
-    /// As it was before the command's own change.
+    /// The document before the command's own change, or nil if the draft comes from a file.
     private var former: PolicyDocument?
     /// The entries that were dropped because they have expired.
     private(set) var dropped: [String] = []
 
-    /// Begins from all that is held, or from one that only takes away where there is none.
+    /// Starts from the merger of all policies that this host holds. If there are none, starts from an empty policy that defers to
+    /// the workloads' configs.
     init(following paths: MeshPaths) throws(CommandError) {
         key = try PolicyKey.installed(paths)
         held = try HeldPolicy.all(paths)
@@ -30,7 +31,7 @@ struct PolicyDraft {
         former = document
     }
 
-    /// Takes a file's content, in place of what is in force.
+    /// Starts from a policy file, which replaces the current policy's content.
     init(_ file: CompiledPolicyFile, following paths: MeshPaths) throws(CommandError) {
         key = try PolicyKey.installed(paths)
         held = try HeldPolicy.all(paths)
@@ -43,7 +44,7 @@ struct PolicyDraft {
         document.issuedAt = held.reduce(KeyFiles.now()) { max($0, $1.document.issuedAt) }
     }
 
-    /// Dropping expired entries changes nothing, and keeping them would get the policy refused.
+    /// Removes expired locks and rules. That has no effect on decisions, and a policy that contained them would be rejected.
     private mutating func dropWhatIsOver() {
         let now = document.issuedAt
         document.locks.removeAll { $0.until <= now }
@@ -64,14 +65,14 @@ struct PolicyDraft {
         }
     }
 
-    /// Further notes for the operator.
+    /// Notes for the operator about expired entries and merged policies.
     var notes: [String] {
         let over =
             dropped.isEmpty ? [] : ["expired and removed: \(dropped.joined(separator: ", "))"]
         return over + joins
     }
 
-    /// When policies were signed concurrently, the rules of only one file hold.
+    /// Notes about merging concurrently signed policies, of which only one's rules stay in force.
     private var joins: [String] {
         let held = held.standing
         guard held.count > 1 else { return [] }

@@ -1,4 +1,4 @@
-// The key that signs a domain's policies, where an operator keeps one on this host.
+// The key that signs a domain's policies, if this host has one.
 
 import Glibc
 import HostClient
@@ -9,11 +9,11 @@ import Workloads
 
 struct PolicyKey {
     let key: SigningKeyPair
-    /// By a root of the domain.
+    /// The key's certificate, signed by a root of the domain.
     let certificate: Certificate
     let bundle: TrustBundle
 
-    /// The key of this host, its certificate checked against the domain's bundle.
+    /// Loads this host's policy key, and verifies its certificate against the domain's trust bundle.
     static func installed(_ paths: MeshPaths) throws(CommandError) -> PolicyKey {
         guard let files = try TrustFiles(paths) else {
             throw CommandError(
@@ -27,7 +27,7 @@ struct PolicyKey {
                 problem = problem ?? error.what
             }
         }
-        // A key that an operator has made here once is certified again where the root is.
+        // If this host has the root key, certify an existing policy key again automatically.
         if files.hasRootKey, FileStatus(paths.policyCertificateFile) != nil,
             (try? TrustPolicyKey.certifyAgain(files, paths)) != nil
         {
@@ -63,12 +63,12 @@ struct PolicyKey {
         bundle = files.bundle
     }
 
-    /// This host's key pair, created if it is missing or was revoked.
+    /// Returns this host's policy key pair, creating it if it is missing or was revoked.
     static func pair(_ paths: MeshPaths) throws(CommandError) -> SigningKeyPair {
         try KeyFiles.signingPair(at: paths.policyKeyFile, paths)
     }
 
-    /// Why the certificate doesn't make this key one of the domain's policy keys; nil where it does.
+    /// Returns why `certificate` isn't a valid policy key certificate for `key` in this domain, or nil if it is valid.
     static func objection(
         _ certificate: Certificate, _ key: SigningPublicKey, _ bundle: TrustBundle,
         _ revoked: Set<[UInt8]> = []

@@ -1,4 +1,4 @@
-// A signed policy on its way into force on this host: to the node, and from it to every sidecar.
+// Distributes a signed policy on this host, to the node and from there to every sidecar, and tracks the progress.
 
 import Glibc
 import HostClient
@@ -13,29 +13,29 @@ struct PolicyRollout {
     struct Place {
         let workload: String
         let instance: String
-        /// Whether its sidecar states the new head.
+        /// Whether the instance's sidecar reports the new policy version, or a later one.
         let isDone: Bool
         let problem: String
     }
 
     let policy: SignedPolicy
     private(set) var places: [Place] = []
-    /// Flows that ended by it, each counted once though both of its ends may be here.
+    /// The number of flows that the policy closed. Each is counted once, even if both of its ends are on this host.
     private(set) var flowsCut = 0
-    /// From the moment it was handed over until the last sidecar stated its head.
+    /// The time from sending the policy to the node until the last sidecar reported the new version.
     private(set) var milliseconds = 0
-    /// Whether no node runs, so that the policy waits on the disk for the next one.
+    /// Whether no node is running, so that the policy is stored on disk until the next node starts.
     private(set) var waitsOnDisk = false
 
-    /// The file that the node couldn't write; nil where the policy is on the disk.
+    /// The path of the policy file if the node couldn't write it, or nil if the policy is on disk.
     private var unwritten: String?
 
-    /// Hands the policy over, and waits up to `seconds` for every sidecar here to decide by it.
+    /// Sends the policy to the node, and waits up to `seconds` until every local sidecar enforces it.
     init(_ policy: SignedPolicy, _ paths: MeshPaths, within seconds: Int) throws {
         self.policy = policy
         let start = MonotonicTime.awakeMilliseconds()
         waitsOnDisk = try !PolicyLink.send(policy, paths)
-        // A node writes a policy before it confirms it.
+        // Check that the policy is on disk. A node writes a policy before confirming it, so a missing one means that the write failed.
         if try !HeldPolicy.all(paths).contains(where: {
             $0.head == policy.head || $0.head.epoch > policy.head.epoch
         }) {
@@ -69,7 +69,8 @@ struct PolicyRollout {
             problem: isDone ? "" : problem)
     }
 
-    /// Both ends of a flow may be here: ids that are told are counted once, and what is beyond them as it is.
+    /// Counts the flows that the policy closed. Flows reported by id are counted once, because both ends may be local; the rest
+    /// are added as reported.
     private static func flowsCut(_ instances: [Instance], by head: PolicyHead) -> Int {
         var ids: Set<String> = []
         var others = 0
@@ -84,9 +85,9 @@ struct PolicyRollout {
 
     var isDone: Bool { places.allSatisfy(\.isDone) }
 
-    /// The command's output about the rollout.
+    /// Returns the command's output about the rollout.
     ///
-    /// - Parameter what: what has been done, as the first words of the line.
+    /// - Parameter what: a description of the change, which starts the first line.
     func answer(_ what: String, notes: [String] = [], json isJSON: Bool) -> CommandOutput {
         let exitCode: Int32 = isDone && unwritten == nil ? 0 : 1
         let lost = unwritten.map {

@@ -1,4 +1,4 @@
-// Reads an entry of a policy file's rules.
+// Parses an entry of a policy file's `rules` list.
 
 import ConfigFiles
 import HostSupport
@@ -16,7 +16,9 @@ struct PolicyRuleReader {
         "window", "requests",
     ]
 
-    /// - Parameter number: of the rule in its file, from 0; names one that gives no name.
+    /// Parses one rule.
+    ///
+    /// - Parameter number: the rule's zero-based index in its file, used to name a rule that has no name.
     func rule(_ item: YAMLValue, number: Int) throws(ConfigurationProblem) -> PolicyRule {
         let values = try PolicyGrammar.mapping(
             item, known: ["name", "allow", "deny"], what: "a rule", example: PolicyRuleReader.example)
@@ -54,13 +56,13 @@ struct PolicyRuleReader {
     }
 
     private func fill(_ rule: inout PolicyRule, _ body: YAMLValue) throws(ConfigurationProblem) {
-        // `allow: {}` is everybody; so is `allow: "*/*"`'s absence of conditions.
+        // A rule without conditions, such as `allow: {}`, matches everyone.
         let values = try PolicyGrammar.mapping(
             body, known: PolicyRuleReader.conditions, what: rule.action.name,
             example: "{from: guest/*, to: shop/*, ports: [8080]}")
         if let value = values["from"] { rule.from = try party(value, "from") }
         if let value = values["to"] { rule.to = try party(value, "to") }
-        // Without `from: {…}`, what the certificates say is asked of the caller.
+        // Certificate conditions at the rule's top level, outside `from: {…}`, apply to the caller.
         try fill(&rule.from, values)
         if let value = values["ports"] { rule.ports = try PolicyRuleReader.ports(value) }
         if let value = values["protocol"] {
@@ -104,9 +106,9 @@ struct PolicyRuleReader {
         return channels
     }
 
-    // MARK: Ends
+    // MARK: Callers and callees
 
-    /// A pattern, several, or patterns with what the certificate must say besides.
+    /// Parses `from` or `to`: a name pattern, a list of patterns, or a mapping that adds conditions on the certificate.
     private func party(_ value: YAMLValue, _ key: String) throws(ConfigurationProblem) -> PolicyRule.Party {
         guard case .mapping(let pairs) = value.content else {
             return PolicyRule.Party(try patterns(value, key))
@@ -167,7 +169,7 @@ struct PolicyRuleReader {
         return digest
     }
 
-    // MARK: Flows and times
+    // MARK: Ports and time windows
 
     private static func texts(
         _ value: YAMLValue, _ key: String
@@ -198,7 +200,7 @@ struct PolicyRuleReader {
         return window
     }
 
-    /// `22:00-06:00`, by UTC.
+    /// Parses a daily time range in UTC, such as `22:00-06:00`.
     private static func daily(_ value: YAMLValue) throws(ConfigurationProblem) -> PolicyRule.Window.Daily {
         let ends = try ConfigurationCompiler.text(value, "daily")
             .split(separator: "-", omittingEmptySubsequences: false).map(minute)
@@ -210,7 +212,7 @@ struct PolicyRuleReader {
         return PolicyRule.Window.Daily(start: start, end: end)
     }
 
-    /// Minutes after midnight; 24:00 too.
+    /// Parses `HH:MM` as minutes after midnight. `24:00` is accepted.
     private static func minute(_ text: Substring) -> UInt16? {
         let parts = text.split(separator: ":", omittingEmptySubsequences: false)
         guard parts.count == 2, parts.allSatisfy({ $0.count == 2 && $0.allSatisfy(\.isNumber) }),
@@ -222,7 +224,7 @@ struct PolicyRuleReader {
 }
 
 extension PolicyGrammar {
-    /// A mapping of texts to texts.
+    /// Parses a non-empty mapping from strings to strings.
     static func pairs(
         _ value: YAMLValue, _ key: String
     ) throws(ConfigurationProblem) -> [String: String] {
