@@ -1,5 +1,5 @@
-// A mount to which a workload writes, and that mesh neither copies, moves nor backs up though its file doesn't say so: its order
-// is from before there were roles, a host's release is, or each instance has its own.
+// A writable mount that mesh doesn't copy, move or back up, although the config doesn't exclude it. This happens if its order or
+// a host's release predates mount roles, or if each instance has its own mount.
 
 import Applications
 import HostClient
@@ -10,7 +10,7 @@ package enum UnnamedMount: Hashable {
     case bind(path: String)
     case declaredByImage(target: String)
 
-    /// Mounts of images that this host doesn't have are left out.
+    /// Returns the workload's unprotected writable mounts. Omits those declared by images that this host doesn't have.
     package static func all(of configuration: WorkloadConfiguration, _ spec: WorkloadSpec, _ paths: MeshPaths)
         -> [UnnamedMount]
     {
@@ -60,7 +60,7 @@ extension ForecastReport {
 }
 
 extension ImageStore {
-    /// The targets of an image's `VOLUME`s; nil where the image isn't here.
+    /// Returns the paths of an image's `VOLUME` instructions, or nil if this host doesn't have the image.
     package func declaredTargets(of name: String, _ digests: ImageDigests) -> [String]? {
         let stored = (try? ImageName(parsing: name)).flatMap { name in
             digests[name].flatMap { image(name, digest: $0) } ?? image(name)

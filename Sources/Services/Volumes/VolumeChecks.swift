@@ -1,4 +1,4 @@
-// The findings of `mesh check` about the copies and backups that services ask for.
+// The findings of `mesh check` about the copies and backups that services have configured.
 
 import AgentLogic
 import HostClient
@@ -17,7 +17,7 @@ package enum VolumeChecks {
             + MovedBinds.lines(of: nil, paths).map { .note("volumes", $0, fix: "") } + protections(paths)
     }
 
-    /// The copies, takeovers and backups, with their ages. Unlike `findings`, this changes nothing.
+    /// Returns the findings about copies, takeovers and backups, with their ages. Unlike `findings`, this has no side effects.
     package static func protections(_ paths: MeshPaths) -> [Finding] {
         let hosts: [ViewedHost] = (try? DomainHosts.ofVolumes(paths)?.all()) ?? []
         let own = ImageHost.ownName(paths)
@@ -34,7 +34,7 @@ package enum VolumeChecks {
         }
     }
 
-    /// Volumes with several homes, and protected volumes without one, which a rollback of release 0.3.0 could leave.
+    /// Reports volumes with several home hosts, and protected volumes with none, which a rollback in release 0.3.0 could cause.
     private static func homes(_ paths: MeshPaths) -> [Finding] {
         let works: [PlacedList.Work] = (try? DomainHosts.ofVolumes(paths)?.placed().works) ?? []
         let homeless: [PlacedList.Work] = works.filter {
@@ -61,7 +61,8 @@ package enum VolumeChecks {
         }
     }
 
-    /// Services that an interrupted restore or eject may have left stopped. A move pauses them only for seconds.
+    /// Reports services that an interrupted restore or eject may have left stopped. Within the first minute this is only a note,
+    /// because a move pauses them for seconds.
     private static func paused(_ paths: MeshPaths) -> [Finding] {
         guard let runner = try? RunnerClient(paths) else { return [] }
         return [DomainHosts(own: runner), DomainHosts.ofVolumes(paths)].compactMap { $0 }.flatMap { hosts in
@@ -139,7 +140,8 @@ package enum VolumeChecks {
         if !trouble.isEmpty { return .bad("copies", text, fix: trouble) }
         let usable: [VolumeRecord] = held.filter { $0.host.isAlive && $0.record.trouble.isEmpty }.map(
             \.record)
-        // Five rounds. A service with a long pause runs ten times as long between two.
+        // A copy is stale after five copy intervals. The interval grows with `pause:`, because a service runs ten times its pause
+        // between snapshots.
         let pause: UInt64 = group.members.map(\.spec.placement.data.pauseSeconds).max() ?? 1
         let oldest: Int = WallTime.currentSeconds() - 5 * Int(max(60, pause * 11))
         if usable.count(where: { Int($0.time / 1_000) >= oldest }) + 1 >= group.copies {
@@ -170,7 +172,8 @@ package enum VolumeChecks {
             "\(group.title): backed up \(ago(state.time)), restore tested \(ago(state.trialTime))"
             + (RestoreCheck.all(of: group, paths).isEmpty
                 ? ", startup not tested" : ", startup tested \(ago(state.startTime))")
-        // The next backup would find it, which may be a day later. A backup that lost its disk midway has noted another cause.
+        // Check for a missing repository now, because the next backup may be a day away. A backup whose disk vanished midway has
+        // recorded a different cause.
         if state.hasRepository, settings.repository.hasPrefix("/"),
             group.home.isEmpty || group.home == ImageHost.ownName(paths),
             FileStatus(settings.repository + "/config") == nil,

@@ -3,22 +3,22 @@ import Orders
 import Primitives
 import Workloads
 
-/// A workload as a file specifies it.
+/// A workload as specified by a file passed to `mesh apply`.
 package struct AppliedWorkload {
-    /// Without the config, until `spec` puts that in.
+    /// The spec without the embedded config, which `spec(continuing:)` adds.
     @Boxed package var spec: WorkloadSpec
     @Boxed package var configuration: WorkloadConfiguration
     /// Notes on settings that can't be applied as written, a line each.
     package var notes: [FileNote] = []
-    /// The prerequisites for starting a service of a compose file.
+    /// For a service from a compose file, the prerequisites for starting it.
     @Boxed package var compose: ComposeWorkload?
-    /// Disables health checks, including the image's own.
+    /// Whether health checks are disabled, including the image's own.
     package var isUnchecked = false
-    /// A secret or config that mesh has written for it has another content than the file gives it now.
+    /// Whether a secret or config file that mesh generated for the workload differs from what the applied file now specifies.
     package var hasStaleFiles = false
-    /// The names of the volumes that mesh writes for its files; nil for a workload that was read from an order.
+    /// The names of the volumes that mesh generates for the workload's files, or nil if the workload was read from an order.
     package var generatedVolumes: Set<String>?
-    /// The key `instance-addresses`.
+    /// The value of the config key `instance-addresses`, if set.
     package var hasInstanceAddresses: Bool?
 
     package init(
@@ -35,7 +35,8 @@ package struct AppliedWorkload {
         self.generatedVolumes = generatedVolumes
     }
 
-    /// The volumes that hold it on its home, as `NAMESPACE/NAME`: named ones once for each mount, then those of other mounts.
+    /// The volumes that pin the workload to its home host, as `NAMESPACE/NAME`: named volumes, once per mount, and then those
+    /// that back other mounts.
     package var volumes: [String] {
         let excepted: [Volume.Source] = spec.mounts.compactMap {
             if case .named(let name) = $0.source { .named(name) } else { nil }
@@ -44,13 +45,13 @@ package struct AppliedWorkload {
             + Set(spec.mounts.filter(\.isRedirected).map { spec.title(ofVolume: $0.volume) }).sorted()
     }
 
-    /// The same without those that mesh writes.
+    /// The workload's `volumes`, excluding those that mesh generates.
     package var dataVolumes: [String] {
         let generated: [String] = (generatedVolumes ?? []).map(spec.title(ofVolume:))
         return volumes.filter { !generated.contains($0) }
     }
 
-    /// The spec with only the volumes that tie it to other workloads.
+    /// The spec with only its data volumes, which determine the workloads that must share a host.
     package var specWithDataVolumes: WorkloadSpec {
         var spec: WorkloadSpec = spec
         spec.volumes = dataVolumes
@@ -60,11 +61,11 @@ package struct AppliedWorkload {
 
 extension AppliedWorkload {
     /// - Parameters:
-    ///   - source: the file that it was read from.
-    ///   - directory: in which the program begins.
+    ///   - source: the file from which the configuration was read.
+    ///   - directory: the program's working directory.
     package init(_ configuration: WorkloadConfiguration, source: String, directory: String) {
         var spec: WorkloadSpec = WorkloadSpec(settingsOf: configuration, source: source, directory: directory)
-        // The order has `init` and `instance-addresses` beside the config, which hosts of 0.2.0 read too.
+        // Move `init` and `instance-addresses` out of the embedded config, because hosts that run 0.2.0 must be able to read it.
         var configuration: WorkloadConfiguration = configuration
         if !configuration.images.isEmpty { spec.hasInit = configuration.hasInit }
         let hasInstanceAddresses: Bool? = configuration.hasInstanceAddresses
@@ -73,7 +74,7 @@ extension AppliedWorkload {
         self.hasInstanceAddresses = hasInstanceAddresses
     }
 
-    /// The spec as an order carries it. See `WorkloadSpec.embedding(_:continuing:)`.
+    /// Returns the spec with its config embedded, as stored in a deployment order. See `WorkloadSpec.embedding(_:continuing:)`.
     package func spec(continuing former: WorkloadSpec?) -> WorkloadSpec {
         spec.embedding(configuration, continuing: former)
     }

@@ -1,18 +1,18 @@
-/// The words of a command that a file has as one text, as docker compose splits it. Unlike a shell it takes a backslash
-/// away in double quotes too, and reads `\n` and `\t` as a line end and a tab.
+/// Splits a command string into words, as docker compose does. Unlike a shell, it removes backslashes inside double quotes too,
+/// and reads `\n` and `\t` as newline and tab.
 package struct CommandWords {
     package private(set) var words: [String] = []
-    /// The first of a shell's operators that stands outside of quotes, such as `;`. It is kept as plain text.
+    /// The first unquoted shell operator, such as `;`. Operators are treated as ordinary text.
     package private(set) var firstOperator: Unicode.Scalar?
 
-    /// Nil where a quote is never closed.
+    /// Splits `text` into words. Returns nil if a quote isn't closed.
     package static func split(_ text: String) -> [String]? { CommandWords(text)?.words }
 
-    /// Nil where a quote is never closed.
+    /// Returns nil if a quote isn't closed.
     package init?(_ text: String) {
         var word: String?
         var quote: Unicode.Scalar?
-        // The closing letter of `$(…)` or of backticks, which stay one word with all their letters.
+        // The character that closes the current `$(…)` or backtick expression, which stays verbatim within one word.
         var closing: Unicode.Scalar?
         var isEscaped = false
         func add(_ letter: Unicode.Scalar) {

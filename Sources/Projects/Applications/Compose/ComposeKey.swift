@@ -1,20 +1,21 @@
-// How mesh handles each key of the compose specification. The table of these drives the reader, `mesh plan` and docs/reference/compose-keys.md.
+// Describes how mesh handles one key of the compose specification. The table of all keys drives the parser, `mesh plan` and
+// docs/reference/compose-keys.md.
 
 import Workloads
 
 package struct ComposeKey: Sendable {
-    /// How a key is handled, unless its value says otherwise.
+    /// How mesh handles a key by default. A specific value may be handled differently.
     package enum Fate: Hashable, Sendable {
         case asWritten
-        /// Done in another way, which the text explains.
+        /// The key is implemented differently than in Docker, as the text explains.
         case otherwise(String)
         case withoutEffect(Idleness)
-        /// A setting of mesh's own that has no effect as it is written. `mesh check` fails for it.
+        /// A mesh-specific setting that has no effect as written, which makes `mesh check` fail.
         case ignored(String, fix: String)
         case refused(String, fix: String)
     }
 
-    /// Why keys have no effect here.
+    /// The reason why a compose key has no effect in mesh.
     package enum Idleness: String, Hashable, Sendable, CaseIterable {
         case notes, limits, networks, terminals, development, updates, kernel, pauses, mounts, spreading
 
@@ -39,11 +40,11 @@ package struct ComposeKey: Sendable {
 
     /// The content allowed below a key.
     package indirect enum Content: Sendable {
-        /// Nothing that has a row of its own.
+        /// A value without nested keys that the table describes.
         case value
-        /// These keys, in a mapping or in each mapping of a list.
+        /// A mapping with these keys, or a list of such mappings.
         case keys([ComposeKey])
-        /// Names that the file chooses, with these keys below each.
+        /// A mapping from user-chosen names to mappings with these keys.
         case named([ComposeKey])
     }
 
@@ -73,7 +74,7 @@ package struct ComposeKey: Sendable {
 package struct ComposeFinding: Hashable, Sendable {
     package let file: String
     package let line: Int
-    /// `services.web.ports`
+    /// The key's full path, such as `services.web.ports`.
     package let key: String
     package let fate: ComposeKey.Fate
 
@@ -87,14 +88,16 @@ package struct ComposeFinding: Hashable, Sendable {
     package var isRefusal: Bool { if case .refused = fate { true } else { false } }
 }
 
-// MARK: - Looking at a tree
+// MARK: - Inspecting a file's keys
 
 struct ComposeInspection {
     private(set) var findings: [ComposeFinding] = []
 
+    /// Records a finding for each of `entries` and for their nested keys.
+    ///
     /// - Parameters:
-    ///   - path: of what holds the entries.
-    ///   - skips: keys that are looked at elsewhere.
+    ///   - path: the key path of the mapping that contains the entries.
+    ///   - skips: the keys that are inspected elsewhere.
     mutating func inspect(
         _ entries: [ComposeValue.Entry], by keys: [ComposeKey], at path: String, skips: Set<String> = []
     ) {
@@ -126,17 +129,17 @@ struct ComposeInspection {
         }
     }
 
-    /// Keys whose mappings stand in a list.
+    /// The keys whose value may be a list of mappings.
     private static let lists: Set<String> = [
         "include", "env_file", "volumes", "ports", "devices", "gpus", "secrets", "configs", "pre_start",
     ]
 
-    /// A mapping, or each mapping of a list.
+    /// Inspects `value` if it is a mapping, or each of its mappings if it is a list.
     private mutating func inspect(_ value: ComposeValue, by keys: [ComposeKey], at path: String) {
         let isList = if case .list = value.content { true } else { false }
         guard value.items.contains(where: { !$0.entries.isEmpty }) else { return }
         let names = Set(keys.map(\.name))
-        // For `- 8080: 80`, the key's reader explains the mistake.
+        // Skip items such as `- 8080: 80` that YAML misreads as mappings, because the key's parser reports that mistake.
         for item in value.items where !(isList && item.isSplit(unless: names)) {
             inspect(item.entries, by: keys, at: path)
         }
@@ -165,7 +168,7 @@ struct ComposeInspection {
 }
 
 extension ComposeKey.Fate {
-    /// Whether anything below the key has an effect.
+    /// Whether the key is implemented, so that its nested keys can have an effect.
     fileprivate var isDone: Bool {
         switch self {
         case .asWritten, .otherwise: true

@@ -1,22 +1,25 @@
-// Two files of one project, or a service and what it extends: how the later value joins the earlier one.
+// Merges compose values, either from two files of one project or from a service and the service that it extends.
 //
-// Mappings are joined key by key, lists are put together, and any other value takes the earlier one's place. What
-// compose treats otherwise stands in the sets below.
+// Mappings are merged key by key, lists are concatenated, and any other value replaces the earlier value. The sets below list the
+// exceptions that compose defines.
 //
-// `!reset` and `!override` stay in a result until it is `settled`, since a service that extends another one also overrides
-// itself in earlier files.
+// `!reset` and `!override` tags remain in a result until `settled` removes them, because a service that extends another also
+// overrides its own definition in earlier files.
 
 enum ComposeMerge {
-    /// Lists of `NAME=value`, which may be mappings as well; by their path below a service or another section's entry.
+    /// The keys that accept either a list of `NAME=value` or a mapping, with their separators. Paths are relative to a service or
+    /// another section's entry.
     private static let pairs: [String: String] = [
         "annotations": "=", "environment": "=", "labels": "=", "sysctls": "=",
         "depends_on": "", "networks": "", "models": "", "build.args": "=", "build.labels": "=",
         "build.additional_contexts": "=", "build.extra_hosts": "=:", "deploy.labels": "=",
     ]
-    /// Commands, whose words belong together. An empty value takes the earlier one away.
+    /// The command keys, whose lists are replaced as a whole instead of concatenated. An empty value clears the earlier value.
     private static let whole: Set<String> = ["command", "entrypoint", "healthcheck.test"]
 
-    /// - Parameter path: as `services.web.ports`.
+    /// Merges `over` into `base`.
+    ///
+    /// - Parameter path: the components of the values' key path, such as `services.web.ports`.
     static func merged(
         _ base: ComposeValue, _ over: ComposeValue, at path: [String] = []
     ) throws(FileNote) -> ComposeValue {
@@ -37,7 +40,7 @@ enum ComposeMerge {
         if isService, key == "build" {
             return try mappings(built(base), built(over), path)
         }
-        // Another driver has other options.
+        // Replace the logging settings entirely if the driver changes, because options are specific to a driver.
         if isService, key == "logging", let driver = over["driver"]?.text,
             driver != base["driver"]?.text ?? driver
         {
@@ -53,7 +56,10 @@ enum ComposeMerge {
         }
     }
 
-    /// - Parameter isDeep: whether the values of one key are joined; else the later one holds, even an empty one.
+    /// Merges two mappings key by key.
+    ///
+    /// - Parameter isDeep: whether values with the same key are merged recursively. Otherwise the later value wins, even if it is
+    ///   empty.
     private static func mappings(
         _ base: ComposeValue, _ over: ComposeValue, _ path: [String], isDeep: Bool = true
     ) throws(FileNote) -> ComposeValue {
@@ -72,7 +78,7 @@ enum ComposeMerge {
         return over.with(.mapping(entries))
     }
 
-    /// The long form of a list of pairs. A name in the list of `depends_on` says its condition, too.
+    /// Converts a list of pairs to its mapping form. A bare name in `depends_on` gets the default condition.
     private static func mapping(
         _ value: ComposeValue, _ key: String, _ separators: String
     ) throws(FileNote) -> ComposeValue {
@@ -89,7 +95,7 @@ enum ComposeMerge {
         return value.with(.mapping(entries))
     }
 
-    /// `extra_hosts` as a list of `NAME=ADDRESS`.
+    /// Normalizes `extra_hosts` to a list of `NAME=ADDRESS`.
     private static func hosts(_ value: ComposeValue) throws(FileNote) -> [ComposeValue] {
         var found: [ComposeValue] = []
         for entry in try value.pairs(separators: "=:") where entry.value.joining != .reset {
@@ -100,7 +106,7 @@ enum ComposeMerge {
         return found
     }
 
-    /// Adds an included project to those that were included before it, which hold where both define the same.
+    /// Merges an included project into the previously included ones, which take precedence where both define the same key.
     static func including(_ part: ComposeValue, in whole: ComposeValue) throws(FileNote) -> ComposeValue {
         var whole = whole
         for section in part.entries {
@@ -117,7 +123,7 @@ enum ComposeMerge {
         return whole
     }
 
-    /// Without the values that are reset, and without tags.
+    /// Returns `value` with its `!reset` values removed and all merge tags stripped.
     static func settled(_ value: ComposeValue) -> ComposeValue {
         guard hasTags(value) else { return value }
         let content: ComposeValue.Content =
@@ -139,7 +145,7 @@ enum ComposeMerge {
         return value.entries.contains { hasTags($0.value) }
     }
 
-    /// `build: FOLDER` is `build: {context: FOLDER}`.
+    /// Expands the short form `build: DIRECTORY` to `build: {context: DIRECTORY}`.
     private static func built(_ value: ComposeValue) -> ComposeValue {
         guard value.text != nil else { return value }
         return value.with(.mapping([ComposeValue.Entry(key: "context", line: value.line, value: value)]))
@@ -183,7 +189,7 @@ enum ComposeMerge {
         }
     }
 
-    /// `/b` of `/a:/b:ro` and of `/b`.
+    /// Returns the container path of a short-syntax mount: `/b` for both `/a:/b:ro` and `/b`.
     private static func target(_ text: String) -> String {
         let parts = text.split(separator: ":", omittingEmptySubsequences: false)
         return String(parts.count > 1 ? parts[1] : parts[0])

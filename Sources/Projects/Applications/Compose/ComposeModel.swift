@@ -1,4 +1,4 @@
-// A project in the form that `docker compose config` prints: long syntax, whole paths, typed values, and no unused resources.
+// A project in the form that `docker compose config` prints: long syntax, absolute paths, typed values, and no unused resources.
 
 import Primitives
 import Workloads
@@ -19,7 +19,7 @@ package indirect enum ComposeModel: Sendable {
 
     var items: [ComposeModel] { if case .list(let items) = self { items } else { [] } }
 
-    /// Keeps the order, and leaves out the keys without a value.
+    /// Builds a mapping from `pairs` in their order, omitting nil values.
     static func of(_ pairs: KeyValuePairs<String, ComposeModel?>) -> ComposeModel {
         .mapping(pairs.compactMap { key, value in value.map { (key, $0) } })
     }
@@ -56,12 +56,12 @@ extension ComposeModel {
             separator: " "))
     private static let byteKeys: Set<Substring> = Set(
         "memory mem_limit mem_reservation memswap_limit shm_size size".split(separator: " "))
-    /// The keys whose entries users name.
+    /// The keys whose nested keys are user-chosen names.
     private static let pairKeys: Set<Substring> = Set(
         "labels annotations args sysctls options driver_opts environment additional_contexts".split(
             separator: " "))
 
-    /// Gives a value the type that its key has in the Compose Specification. Nil stands for a default that is left out.
+    /// Converts a value to the type that the Compose Specification defines for `key`. Returns nil for a default value that is omitted.
     init?(_ value: ComposeValue, key: String) throws(FileNote) {
         if key.hasPrefix("x-") {
             self.init(asWritten: value)
@@ -126,7 +126,7 @@ extension ComposeModel {
         return .text(text)
     }
 
-    /// As Go prints a duration: `500ms`, `1.5s`, `1m30s`, `1h0m0s`.
+    /// Formats a duration as Go does: `500ms`, `1.5s`, `1m30s`, `1h0m0s`.
     private static func spelling(ofMilliseconds total: UInt64) -> String {
         guard total == 0 || total >= 1_000 else { return "\(total)ms" }
         let fraction: String =

@@ -5,15 +5,16 @@ import Primitives
 import Workloads
 
 struct ComposeNames {
-    /// A service as the others in its networks see it. It is made once, since each of them needs it.
+    /// A service as seen by the other services in its networks. Computed once, because each of them needs it.
     final class Member {
         let call: WorkloadConfiguration.Call
         let accept: WorkloadConfiguration.Accept
         /// The service's name in the file, in lower case.
         let key: String
-        /// The name in the file, if it isn't the workload's name, which resolves in any letter case and with _ for -.
+        /// The service's name in the file, if it needs an alias. Nil if it matches the workload's name, which already resolves in
+        /// any case and with `_` for `-`.
         let ownName: KnownName?
-        /// The service's `container_name` and `hostname`, which have no network, and its aliases.
+        /// The service's other names: its `container_name` and `hostname`, which apply in every network, and its per-network aliases.
         let others: [(name: KnownName, network: String?)]
 
         init(_ service: ComposeValue.Entry, _ workload: WorkloadName) {
@@ -37,11 +38,11 @@ struct ComposeNames {
         }
     }
 
-    /// The workload of each service that is chosen; none for one whose name is taken.
+    /// The workload name of each enabled service. A service whose name collides with another's has no entry.
     private(set) var workloads: [String: WorkloadName] = [:]
-    /// In the order of the file.
+    /// The services, in file order.
     private var members: [Member] = []
-    /// Positions in `members`: of each service, and of those in each network.
+    /// Each service's index in `members`. `inNetwork` lists the indexes of the services in each network.
     private var positions: [String: Int] = [:]
     private var inNetwork: [String: [Int]] = [:]
     private var networks: [String: [String]] = [:]
@@ -58,13 +59,13 @@ struct ComposeNames {
         var taken: Set<WorkloadName> = []
         for service in project.services {
             var label = ProgramName.label(service.key)
-            // The name `state` is reserved for a program's state.
+            // Rename a service called `state`, because that name is reserved for the state store at `state.mesh`.
             if label == "state" { label = "state-service" }
             guard let name = try? WorkloadName(namespace: namespace, name: label),
                 taken.insert(name).inserted
             else { continue }
             workloads[service.key] = name
-            // A service whose networks can't be read is refused by its reader.
+            // Ignore invalid networks here, because the service's parser reports them.
             networks[service.key] = (try? ComposeNames.networks(of: service.value)) ?? []
             for network in Set(networks[service.key] ?? []) {
                 inNetwork[network, default: []].append(members.count)
@@ -82,12 +83,12 @@ struct ComposeNames {
         return named.isEmpty ? ["default"] : named
     }
 
-    /// Whether a network of the service's leads outside of the mesh.
+    /// Returns whether the service is in a network that isn't `internal`, and so may connect outside the mesh.
     func hasWayOut(_ service: String) -> Bool {
         networks[service]?.contains { !closed.contains($0) } ?? false
     }
 
-    /// The number of services in its largest network.
+    /// Returns the number of services in the largest network that `service` belongs to.
     func largestNetwork(of service: String) -> Int {
         networks[service]?.map { inNetwork[$0]?.count ?? 0 }.max() ?? 0
     }
@@ -103,7 +104,7 @@ struct ComposeNames {
         return found
     }
 
-    /// The further names by which a service calls its neighbours, and itself.
+    /// Returns the aliases under which `service` can reach itself and the services that share a network with it.
     func knownNames(of service: String, among neighbours: [Member]) -> [KnownName] {
         let all = neighbours + (positions[service].map { [members[$0]] } ?? [])
         guard all.contains(where: { $0.ownName != nil || !$0.others.isEmpty }) else { return [] }

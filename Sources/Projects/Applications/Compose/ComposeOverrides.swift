@@ -1,34 +1,34 @@
-// The options of a command that replace keys of a project's files. They are merged as one more file would be.
+// The command-line options that override keys in a project's compose files. They are merged like an additional file.
 
 import Workloads
 
 package struct ComposeOverrides: Sendable {
-    /// The options of `run`.
+    /// The options of the compose `run` command.
     package struct Run: Sendable {
         package let service: String
-        /// `NAME=value`.
+        /// Additional environment variables, each as `NAME=value`.
         package var environment: [String] = []
         package var user: String?
         package var directory: String?
         package var entrypoint: String?
-        /// In the short syntax.
+        /// Additional mounts, in compose's short syntax.
         package var volumes: [String] = []
         package var droppedCapabilities: [String] = []
 
         package init(service: String) { self.service = service }
     }
 
-    /// The services that the command names. Their profiles are chosen.
+    /// The services named on the command line, whose profiles are enabled automatically.
     package var namedServices: [String] = []
     /// The number of replicas, by service.
     package var counts: [String: Int] = [:]
     package var forbidsPulls: Bool = false
     package var forbidsBuilds: Bool = false
-    /// `NAME=value`.
+    /// The build arguments, each as `NAME=value`.
     package var buildArguments: [String] = []
     package var buildAgents: [String] = []
     package var ignoresBuildCache: Bool = false
-    /// `NAME=value`: the defaults that docker's config file gives to all services and builds.
+    /// The proxy variables, each as `NAME=value`, that Docker's config file sets by default for all services and builds.
     package var proxyVariables: [String] = []
     package var run: Run?
 
@@ -99,7 +99,7 @@ package struct ComposeOverrides: Sendable {
                 )
                 .setting("volumes", to: list(run.volumes)).setting(
                     "cap_drop", to: list(run.droppedCapabilities))
-            // With docker compose, another entrypoint doesn't get the service's command as its arguments.
+            // As in docker compose, overriding the entrypoint also clears the service's command.
             if run.entrypoint != nil { service = service.setting("command", to: nil) }
         }
         return over.entries.isEmpty

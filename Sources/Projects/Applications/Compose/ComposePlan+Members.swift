@@ -1,5 +1,5 @@
-// `network_mode: service:NAME`: services that share a network become the programs of one workload, which is named after the
-// network's owner.
+// Implements `network_mode: service:NAME`. Services that share a network namespace become programs of one workload, which is
+// named after the service that owns the network.
 
 import Identity
 import Primitives
@@ -27,7 +27,7 @@ extension ComposePlan {
             var fate: ComposeKey.Fate
             do throws(ConfigurationError) {
                 let service = try owner(of: entry, guest)
-                // An owner with a refusal of its own is no workload.
+                // Skip the service if the network's owner was itself rejected, and so has no workload.
                 guard let index = workloads.firstIndex(where: { $0.service == service }) else { continue }
                 if project.hasNone(entry.key) { continue }
                 fate = try ComposePlan.join(guest, to: &workloads[index])
@@ -47,7 +47,8 @@ extension ComposePlan {
         for index in workloads.indices { ComposePlan.redirect(&workloads[index], moved) }
     }
 
-    /// The service at the end of the chain, where the guest can be one of its programs.
+    /// Follows `network_mode` references to the service that owns the network. Throws if `guest` can't become one of that
+    /// service's programs.
     private func owner(of entry: ComposeValue.Entry, _ guest: ComposeWorkload) throws(ConfigurationError)
         -> String
     {
@@ -99,7 +100,7 @@ extension ComposePlan {
                 "\(owner.service) runs no image, so network_mode can't share its network",
                 fix: "connect to it by name instead of localhost")
         }
-        // Services that share the owner's network rely on its tunnel, and their traffic would silently bypass it.
+        // Reject an owner that looks like a VPN, because the services that share its network would silently bypass its tunnel.
         guard !image.volumes.contains(where: { $0.target == "/dev/net/tun" }),
             !image.capabilities.contains(where: { $0.hasSuffix("NET_ADMIN") && !$0.hasPrefix("-") })
         else {
@@ -116,7 +117,7 @@ extension ComposePlan {
         if joined.members.isEmpty {
             joined.members = [owner]
             var program = try program(of: owner)
-            // The workload's check is its first program's.
+            // The first program needs no health check of its own, because the workload's check covers it.
             program.health = nil
             joined.configuration.programs = [program]
             joined.configuration.command = []
@@ -137,7 +138,7 @@ extension ComposePlan {
             !own.placement.conditions.contains($0)
         }
         joined.configuration.needs += other.needs
-        // Each program is started again by its own rule; this one is for the end of all.
+        // Set the workload's restart policy, which applies once all programs have exited. Each program also restarts by its own policy.
         if own.restart != other.restart {
             joined.configuration.restart = [own.restart, other.restart].contains(.always) ? .always : .never
         }
@@ -177,11 +178,12 @@ extension ComposePlan {
         return program
     }
 
-    /// Needs of a guest become needs of its workload, and inside that the order of its programs.
+    /// Redirects dependencies on a merged service to the workload that now contains it. Dependencies within a workload become the
+    /// start order of its programs.
     private static func redirect(_ workload: inout ComposeWorkload, _ moved: [WorkloadName: WorkloadName]) {
         var configuration = workload.configuration
         defer { workload.configuration = configuration }
-        // The owner never waits for a guest: docker refuses that as a circle.
+        // Skip the network's owner, which never depends on the services that join it, because Docker rejects that as a cycle.
         for (index, member) in workload.members.enumerated().dropFirst() {
             let inner = member.configuration.needs.filter { moved[$0.workload] == configuration.workload }
             configuration.programs[index].needs =
@@ -203,7 +205,7 @@ extension ComposePlan {
 }
 
 extension ComposeValue {
-    /// The project with `network_mode: service:NAME` in place of each `container:NAME` that means one of its services.
+    /// Returns the project with each `network_mode: container:NAME` that refers to one of its services rewritten as `service:NAME`.
     func namingServices(ofProject project: String) -> ComposeValue {
         guard var services = self["services"] else { return self }
         let all: [Entry] = services.entries

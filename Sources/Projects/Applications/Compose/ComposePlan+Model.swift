@@ -5,7 +5,9 @@ import Primitives
 import Workloads
 
 extension ComposePlan {
-    /// - Parameter names: the services to show, with their dependencies; empty for all whose profiles are chosen.
+    /// Returns the project in the form that `docker compose config` prints.
+    ///
+    /// - Parameter names: the services to include, along with their dependencies. If empty, includes all enabled services.
     package func model(of names: [String]) throws(FileNote) -> ComposeModel {
         let services: [String: ComposeWorkload] = Dictionary(
             workloads.flatMap(\.services).map { ($0.service, $0) }
@@ -41,7 +43,7 @@ extension ComposePlan {
         return .mapping(top.members + extensions.map { ($0.key, ComposeModel(asWritten: $0.value)) })
     }
 
-    /// The profiles that the files name.
+    /// All profiles that the project's services declare, sorted.
     package var profiles: [String] {
         let services: [ComposeValue.Entry] = project.root["services"]?.entries ?? []
         return Set(services.flatMap { $0.value["profiles"]?.items.compactMap(\.text) ?? [] }).sorted()
@@ -75,7 +77,7 @@ extension ComposeProject {
 private struct ServiceModel {
     private let value: ComposeValue
     private let project: ComposeProject
-    /// Nil if the service is refused.
+    /// The service's workload, or nil if the service was rejected.
     private let workload: ComposeWorkload?
 
     init(_ value: ComposeValue, _ project: ComposeProject, _ workload: ComposeWorkload?) {

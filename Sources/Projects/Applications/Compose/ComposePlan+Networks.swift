@@ -1,11 +1,11 @@
-// The networks of services, as other projects and `mesh run` meet them.
+// Computes the services' network memberships, which other projects and `mesh run` use to connect to them.
 
 import Identity
 import Primitives
 import Workloads
 
 extension ComposePlan {
-    /// The profiles that a service needs to be a part of the project; empty where it is one.
+    /// Returns the profiles that would enable `service`, or an empty array if it is already enabled.
     package func missingProfiles(of service: String) -> [String] {
         let entry = project.root["services"]?.entries.first {
             $0.key == service || "\(namespace)/\(ProgramName.label($0.key))" == service
@@ -14,7 +14,7 @@ extension ComposePlan {
         return entry.value["profiles"]?.items.compactMap(\.text) ?? []
     }
 
-    /// Services whose profiles aren't chosen, by the networks in which `mesh run` may start them.
+    /// The services whose profiles aren't enabled, keyed by the networks in which `mesh run` may start them.
     package var dormantServices: [String: [WorkloadName]] {
         var found: [String: [WorkloadName]] = [:]
         let declared = declaredNetworks

@@ -7,13 +7,13 @@ package struct ComposePlan {
     package let project: ComposeProject
     /// The namespace of all of the workloads.
     package let namespace: String
-    /// The workloads, except those with a refusal.
+    /// The workloads of all services that weren't rejected.
     package internal(set) var workloads: [ComposeWorkload] = []
-    /// In the order of the files.
+    /// The findings about the project's keys, sorted by file and line.
     package internal(set) var findings: [ComposeFinding] = []
-    /// Notes for the user that need no action.
+    /// Suggestions for the user that require no action.
     package private(set) var offers: [FileNote] = []
-    /// A Caddyfile that does the same as the labels of Traefik; empty where there are none.
+    /// A Caddyfile equivalent to the project's Traefik labels, or empty if there are none.
     package private(set) var caddyfile = ""
 
     package init(_ project: ComposeProject, _ readerContext: ComposeProject.ReaderContext, host: ComposeHost)
@@ -56,7 +56,7 @@ package struct ComposePlan {
             var own = ComposeInspection()
             own.inspect(entry.value.entries, by: ComposeKey.service, at: location)
             own.add(service.findings)
-            // The lines of a step are told with its service.
+            // For a `pre_start` step, keep only the errors, because its other findings are reported with its parent service.
             if project.steps.contains(entry.key) { own.drop { !$0.isRefusal } }
             inspection.append(own.findings)
             offers += service.offers + [service.siteOffer].compactMap { $0 }
@@ -77,7 +77,7 @@ package struct ComposePlan {
         joinNetworks()
     }
 
-    /// The Docker API shows the labels, so that they have their effect.
+    /// Preserves the services' labels and reports them as effective, because the project uses mesh's Docker API, which exposes them.
     private mutating func showLabels(of services: [ComposeValue.Entry]) {
         let hasTraefik = workloads.contains(where: \.followsTraefikLabels)
         if hasTraefik { caddyfile = "" }
@@ -94,7 +94,8 @@ package struct ComposePlan {
         }
     }
 
-    /// A namespace has only Latin letters, digits and hyphens, so a name in another script can't be used as it is written.
+    /// Returns a finding if the project's name can't be used as written, because a namespace has only Latin letters, digits and
+    /// hyphens.
     private static func changedName(of project: ComposeProject) -> [ComposeFinding] {
         guard let value = project.root["name"], value.text == project.name,
             !project.identity.foreignLetters.isEmpty
@@ -114,7 +115,7 @@ package struct ComposePlan {
                 : "add services: {NAME: {image: …}}")
     }
 
-    /// A service whose completion others wait for can't be restarted after every exit.
+    /// Marks services whose completion others wait for as jobs, and changes their restart policy from `always` to `onFailure`.
     private mutating func softenEnds() {
         let positions = Dictionary(zip(workloads.map(\.configuration.workload), 0...)) { first, _ in first }
         for need in workloads.flatMap(\.configuration.needs) where need.condition == .completed {
@@ -133,7 +134,7 @@ package struct ComposePlan {
 }
 
 extension ComposeInspection {
-    /// Adds a reader's findings, which replace the table's default findings for the same keys.
+    /// Adds the findings of a key's parser, which replace the table's default findings for the same keys, except rejections.
     mutating func add(_ told: [ComposeFinding]) {
         let keys = Set(told.map(\.key))
         drop { !$0.isRefusal && keys.contains($0.key) }

@@ -1,10 +1,10 @@
-// The names that docker compose gives to the parts of a project, beside mesh's.
+// Maps between the names that docker compose and mesh give to a project's resources.
 
 import Workloads
 
 extension ComposeProject {
     package struct NamedVolume: Sendable {
-        /// Below `volumes:`.
+        /// The volume's key under the top-level `volumes:`.
         package let key: String
         package let meshName: String
         package let dockerName: String
@@ -13,10 +13,10 @@ extension ComposeProject {
 
     package var dockerName: String { ProjectIdentity.normalized(identity.name) }
 
-    /// The named volumes, except those that `driver_opts` puts in a host's directory or in memory.
+    /// The named volumes, except those that `driver_opts` maps to a host directory or to tmpfs.
     package var namedVolumes: [NamedVolume] { volumes(withOptions: false) }
 
-    /// The volumes that `driver_opts` puts in a host's directory or in memory.
+    /// The volumes that `driver_opts` maps to a host directory or to tmpfs.
     package var redirectedVolumes: [NamedVolume] { volumes(withOptions: true) }
 
     private func volumes(withOptions: Bool) -> [NamedVolume] {
@@ -35,13 +35,14 @@ extension ComposeProject {
         }
     }
 
-    /// `data`, though compose calls it `shop_data` on a host that all projects share.
+    /// Returns mesh's name for a volume, such as `data`, without the project prefix that compose adds, as in `shop_data`.
     func volumeName(_ entry: ComposeValue.Entry) -> String {
         let given = entry.value["name"]?.text ?? entry.value["external"]?["name"]?.text ?? entry.key
         return given == "\(name)_\(entry.key)" ? entry.key : given
     }
 
-    /// The names of the image that a service builds without naming it: Compose 2 joins by `-`, Compose 1 by `_`.
+    /// Returns the default names of the image that a service builds. Compose 2 joins project and service with `-`, and Compose 1
+    /// with `_`.
     package func builtImageNames(of service: String) -> [String] {
         guard root["services"]?[service]?["image"] == nil else { return [] }
         return ["-", "_"].map { (dockerName + $0 + service).lowercased() + ":latest" }

@@ -1,32 +1,32 @@
-// From the files of a compose project to one tree: variables replaced, `include`, `extends` and overrides resolved.
+// A compose project's files merged into one tree, with variables substituted and `include`, `extends` and overrides resolved.
 
 import Primitives
 import Workloads
 
 package struct ComposeProject: Sendable {
-    /// The external inputs of a project's reader.
+    /// The external inputs needed to load a compose project.
     package struct ReaderContext {
         /// The variables of the shell and of `.env`; the shell's take precedence.
         package var variables: [String: String]
-        /// Variables that `.env` refers to and that aren't set.
+        /// Notes about the variables that `.env` refers to but that aren't set.
         package var missing: [FileNote] = []
-        /// Chosen profiles; `*` is every one.
+        /// The enabled profiles. `*` enables all.
         package var profiles: Set<String>
         /// The project name that the user gave, which overrides the files'.
         package var name: String?
-        /// Replaces the name, once the project is identified.
+        /// The project's identity, once it is known. Takes precedence over `name`.
         @Boxed package var identity: ProjectIdentity?
         package var home: String
-        /// The trees of a file's documents, of which a later one overrides those before it.
+        /// Parses a file into one tree per YAML document. Later documents override earlier ones.
         package var tree: (ComposeSource) throws(FileNote) -> [ComposeValue]
-        /// The text of a file; nil where there is none.
+        /// Returns a file's text, or nil if the file doesn't exist.
         package var read: (String) throws(FileNote) -> String?
-        /// The command that decrypts a file; nil for one that isn't encrypted.
+        /// Returns the command that decrypts a file, or nil if the file isn't encrypted.
         package var decryption: (String) -> SecretCommand? = { _ in nil }
 
         package var overrides = ComposeOverrides()
 
-        /// Hears the name of each variable that the files ask for.
+        /// Called with the name of each variable that the files refer to.
         package var noteUse: @Sendable (String) -> Void = { _ in }
 
         package init(
@@ -45,7 +45,7 @@ package struct ComposeProject: Sendable {
 
     package struct GivenName {
         package let text: String
-        /// False if the name is that of the directory.
+        /// Whether the name was specified, as opposed to taken from the project's directory.
         package let isExplicit: Bool
 
         package init(_ text: String, isExplicit: Bool) {
@@ -57,23 +57,23 @@ package struct ComposeProject: Sendable {
     @Boxed package private(set) var identity: ProjectIdentity
     package var name: String { identity.writtenName }
     package let directory: String
-    /// All files as one.
+    /// The merged contents of all files.
     package let root: ComposeValue
-    /// Variables that are wanted and not set, with the place that wants them first.
+    /// Notes about the variables that are referenced but not set, each at its first reference.
     package let missing: [FileNote]
     let profiles: Set<String>
     let variables: [String: String]
     private let noteUse: @Sendable (String) -> Void
-    /// The variables of included projects, by their files.
+    /// The variables of included projects, keyed by file path.
     private let includedVariables: [String: [String: String]]
-    /// The services that were made of `pre_start`.
+    /// The names of the services generated from `pre_start` steps.
     let steps: Set<String>
-    /// The services that `volumes_from` names, in whichever profile.
+    /// The services that any `volumes_from` refers to, regardless of profile.
     let volumeSources: Set<String>
 
     /// - Parameters:
-    ///   - paths: whole ones; a later file overrides those before it.
-    ///   - directory: the project's, from which the paths in all of these files are seen.
+    ///   - paths: the absolute paths of the compose files. Later files override earlier ones.
+    ///   - directory: the project's directory, against which relative paths in all these files are resolved.
     package init(_ paths: [String], directory: String, _ readerContext: ReaderContext) throws(FileNote) {
         var loader = Loader(readerContext)
         let trees = try loader.trees(paths, directory: directory)
@@ -88,7 +88,7 @@ package struct ComposeProject: Sendable {
             to: try loader.joined(trees), of: identity)
         let (root, steps) = try ComposeSteps.expanded(
             joined.namingServices(ofProject: ProjectIdentity.normalized(named)))
-        // An unreadable `profiles` would leave its service without profiles, and so start it.
+        // Validate `profiles` now, because an invalid value would leave its service without profiles, and so start it.
         for service in root["services"]?.entries ?? [] {
             _ = try service.value["profiles"]?.strings("profiles")
         }
@@ -107,7 +107,7 @@ package struct ComposeProject: Sendable {
             + loader.missing.values.sorted { ($0.file ?? "", $0.line) < ($1.file ?? "", $1.line) }
     }
 
-    /// Reads no more than the project's name.
+    /// Determines the project's name without loading the rest of the project.
     package static func name(of paths: [String], directory: String, _ readerContext: ReaderContext)
         throws(FileNote) -> GivenName
     {
@@ -115,7 +115,7 @@ package struct ComposeProject: Sendable {
         return try loader.name(in: try loader.trees(paths, directory: directory), directory: directory)
     }
 
-    /// A variable that a value names without `$`. The `.env` of an included project counts for its files.
+    /// Looks up a variable that `value` refers to by bare name. For a file of an included project, also consults that project's `.env`.
     func variable(_ name: String, for value: ComposeValue) -> String? {
         variable(name) ?? includedVariables[value.source.path]?[name]
     }
@@ -125,10 +125,10 @@ package struct ComposeProject: Sendable {
         return variables[name]
     }
 
-    /// Services in the order of the file, without those whose profiles aren't chosen.
+    /// The enabled services, in file order.
     var services: [ComposeValue.Entry] { (root["services"]?.entries ?? []).filter(isChosen) }
 
-    /// Whether a service is to have no instance: `replicas: ${MIGRATE:-0}`.
+    /// Returns whether a service is configured with zero instances, as in `replicas: ${MIGRATE:-0}`.
     func hasNone(_ name: String) -> Bool {
         let service = root["services"]?[name]
         return (service?["deploy"]?["replicas"] ?? service?["scale"])?.text == "0"
@@ -150,7 +150,7 @@ private struct Loader {
     /// The project's name before it was normalized.
     var writtenName = ""
     private var known: [String: [ComposeValue]] = [:]
-    /// Files that `extends` names, with their variables replaced.
+    /// The cached files that `extends` refers to, with their variables substituted.
     private var bases: [String: ComposeValue] = [:]
     private var inclusions = 0
 
@@ -187,7 +187,8 @@ private struct Loader {
         return trees
     }
 
-    /// The project's name, in compose's order: the given one, the variables', the last file's that has one, the directory's.
+    /// Returns the project's name by compose's precedence: the user's option, `COMPOSE_PROJECT_NAME`, the last file with a
+    /// `name`, the directory's name.
     func name(in trees: [ComposeValue], directory: String) throws(FileNote) -> ComposeProject.GivenName {
         if let name = readerContext.name ?? variables["COMPOSE_PROJECT_NAME"], !name.isEmpty {
             return ComposeProject.GivenName(name, isExplicit: true)
@@ -202,7 +203,9 @@ private struct Loader {
             directory.split(separator: "/").last.map(String.init) ?? "default", isExplicit: false)
     }
 
-    /// - Parameter including: files that lead here, to find a circle.
+    /// Resolves and merges `trees` into one tree.
+    ///
+    /// - Parameter including: the chain of files that included these trees, for detecting cycles.
     mutating func joined(_ trees: [ComposeValue], including: [String] = []) throws(FileNote) -> ComposeValue {
         var whole: ComposeValue?
         for tree in trees {
@@ -221,7 +224,7 @@ private struct Loader {
 
     // MARK: Variables
 
-    /// Looks a name up among the variables of this moment.
+    /// A function that looks up a name in the current set of variables, and records its use.
     private var lookup: (String) -> String? {
         { [variables, noteUse = readerContext.noteUse] name in
             noteUse(name)
@@ -229,7 +232,8 @@ private struct Loader {
         }
     }
 
-    /// The names of volumes get the project's name as it is written, since their data is stored under it.
+    /// Substitutes a file's variables. Under `volumes:`, the project's name is substituted without normalization, because the
+    /// data is stored under that spelling.
     private mutating func interpolated(file tree: ComposeValue) throws(FileNote) -> ComposeValue {
         let value = try interpolated(tree)
         let name = variables["COMPOSE_PROJECT_NAME"]
@@ -254,7 +258,7 @@ private struct Loader {
                     "the variable \(name) isn't set, and has no default",
                     fix: "set \(name)=… in .env next to the file, or write $$ for a literal $")
             }
-            // A variable's value is a text, however it looks.
+            // Treat a substituted value as a string, even if it looks like another type.
             return value.with(.text(expanded, isPlain: isPlain && expanded == text))
         case .list(let items):
             var found: [ComposeValue] = []
@@ -269,9 +273,9 @@ private struct Loader {
         }
     }
 
-    // MARK: extends
+    // MARK: Resolving `extends`
 
-    /// Each service with what it extends.
+    /// Returns `tree` with each service merged with the service that it extends.
     private mutating func extended(
         _ tree: ComposeValue, beside earlier: ComposeValue?
     ) throws(FileNote) -> ComposeValue {
@@ -288,7 +292,7 @@ private struct Loader {
         return tree.setting("services", to: services.with(.mapping(found)))
     }
 
-    /// A file that `extends` names, with all its documents.
+    /// Loads a file that `extends` refers to, and merges all its YAML documents.
     private mutating func base(at path: String, _ file: ComposeValue) throws(FileNote) -> ComposeValue {
         if let tree = bases[path] { return tree }
         let directory = String(path[..<(path.lastIndex(of: "/") ?? path.startIndex)])
@@ -306,7 +310,9 @@ private struct Loader {
         return whole
     }
 
-    /// - Parameter way: services that lead here, to find a circle.
+    /// Returns `service` merged with the service that it extends.
+    ///
+    /// - Parameter way: the chain of services that led here, for detecting cycles.
     private mutating func extended(
         _ service: ComposeValue.Entry, in tree: ComposeValue, beside earlier: ComposeValue?, way: [String]
     ) throws(FileNote) -> ComposeValue {
@@ -337,7 +343,7 @@ private struct Loader {
         return try ComposeMerge.merged(ComposeMerge.settled(whole), own, at: ["services", service.key])
     }
 
-    // MARK: include
+    // MARK: Resolving `include`
 
     private mutating func included(
         _ value: ComposeValue, _ including: [String]

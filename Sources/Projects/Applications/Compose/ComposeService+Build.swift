@@ -1,4 +1,5 @@
-// `build:`, in the terms of buildah. All paths become whole ones, since buildah sees others from its caller's directory.
+// Translates `build:` into buildah options. All paths are made absolute, because buildah resolves relative ones against its
+// caller's directory.
 
 import Primitives
 import Workloads
@@ -31,7 +32,7 @@ extension ComposeService {
         workload.build = build
     }
 
-    /// An address stays as it is.
+    /// Makes a path absolute, and returns a URL or git address unchanged.
     private func location(_ text: String, from source: ComposeSource) -> String {
         text.contains("://") || text.hasPrefix("git@") ? text : source.whole(text, home: readerContext.home)
     }

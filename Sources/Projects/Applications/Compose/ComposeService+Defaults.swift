@@ -1,4 +1,5 @@
-// `x-mesh` at the top of a file, and on a named volume: the protection of data for the services that state none themselves.
+// Reads `x-mesh` at the top level of a file and on named volumes, which sets data protection defaults for services that don't set
+// their own.
 
 import Workloads
 
@@ -6,7 +7,9 @@ extension ComposeService {
     static let protectionKeys: [String] = ["copies", "takeover", "backup", "pause", "independent"]
     static let exceptionKeys: [String] = ["scratch", "shared", "local"]
 
-    /// - Parameter outer: the `x-mesh` at the top.
+    /// Applies the data protection defaults to this service.
+    ///
+    /// - Parameter outer: the file's top-level `x-mesh`.
     mutating func readDefaults(_ outer: ComposeValue?) throws(FileNote) {
         let sources: [Volume.Source] = configuration.image.volumes.map(\.source)
         let ofVolumes: [ComposeValue] = (project.root["volumes"]?.entries ?? []).compactMap { entry in
@@ -36,11 +39,11 @@ extension ComposeService {
 }
 
 extension ComposePlan {
-    /// Refuses the entries of `scratch:`, `shared:` and `local:` at the top that no service mounts.
+    /// Returns an error for each top-level `scratch:`, `shared:` or `local:` entry that no service mounts.
     static func unmatchedExceptions(of project: ComposeProject, besides matched: Set<String>)
         -> [ComposeFinding]
     {
-        // A service of another profile may mount it.
+        // Report nothing if any service is disabled, because that service may mount the entry.
         guard (project.root["services"]?.entries ?? []).allSatisfy(project.isChosen) else { return [] }
         return ComposeService.exceptionKeys.flatMap { key in
             (project.root["x-mesh"]?[key]?.items ?? []).filter {

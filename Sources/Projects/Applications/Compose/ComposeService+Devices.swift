@@ -3,7 +3,7 @@
 import Workloads
 
 extension ComposeService {
-    /// `/dev/dri`, `/dev/ttyUSB0:/dev/modem`, `/dev/fuse:/dev/fuse:rwm` or `nvidia.com/gpu=all`.
+    /// Reads `devices` entries such as `/dev/dri`, `/dev/ttyUSB0:/dev/modem`, `/dev/fuse:/dev/fuse:rwm` or `nvidia.com/gpu=all`.
     mutating func readDevices(_ value: ComposeValue) throws(FileNote) {
         for item in value.items {
             var text = try (item["source"] ?? item).string("devices")
@@ -13,7 +13,7 @@ extension ComposeService {
                 }
             }
             let device = try item.checked { () throws(ConfigurationError) in try Device(parsing: text) }
-            // As a volume, hosts of earlier releases can run it, too.
+            // Mount a device path as a volume, so that hosts of earlier releases can run the service too.
             guard case .path(let path, let target, let permissions) = device, !(path + target).contains(":")
             else {
                 add(device)
@@ -28,7 +28,7 @@ extension ComposeService {
         }
     }
 
-    /// `gpus: all`, or the entries of `gpus` and of `deploy.resources.reservations.devices`.
+    /// Reads `gpus: all`, or the entries of `gpus` or `deploy.resources.reservations.devices`.
     mutating func readDeviceRequests(_ value: ComposeValue) throws(FileNote) {
         for item in value.items {
             let driver = try item["driver"]?.string("driver") ?? ""
@@ -51,7 +51,7 @@ extension ComposeService {
         }
     }
 
-    /// Without other keys, NVIDIA's runtime gives the GPUs that a variable of the service names.
+    /// Adds the GPUs that `NVIDIA_VISIBLE_DEVICES` selects, as NVIDIA's runtime does, unless another key already requests GPUs.
     mutating func addDevicesOfRuntime(_ value: ComposeValue) throws(FileNote) {
         guard !configuration.image.devices.contains(where: { !$0.onHost.hasPrefix("/") })
         else { return }

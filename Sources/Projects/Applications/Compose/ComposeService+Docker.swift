@@ -1,4 +1,5 @@
-// A project in which a service has mesh's Docker API: its services' labels go into their specs, for that API to show.
+// Supports projects in which a service uses mesh's Docker API. The services' labels are stored in their specs, so that the API
+// can report them.
 
 import Workloads
 
@@ -25,12 +26,14 @@ extension ComposeService {
 }
 
 extension ComposeWorkload {
-    /// Whether it is a Traefik that finds the project's services by itself.
+    /// Whether the workload is a Traefik proxy that discovers the project's services through the Docker API.
     var followsTraefikLabels: Bool {
         configuration.hasDockerSocket && configuration.image.name.contains("traefik")
     }
 
-    /// - Parameter value: its service, which has been read without a refusal.
+    /// Stores the service's labels for the Docker API.
+    ///
+    /// - Parameter value: the service's definition, which has already been parsed without errors.
     mutating func keepLabels(of value: ComposeValue) {
         let own = (try? value["labels"]?.pairs()) ?? []
         let ports = (value["expose"]?.items ?? []).compactMap(\.text).joined(separator: " ")

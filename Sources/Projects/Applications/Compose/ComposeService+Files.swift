@@ -1,4 +1,4 @@
-// A service's mounts: volumes, directories in memory, secrets and configs; and how its image is built.
+// Reads a service's mounts: volumes, tmpfs directories, secrets and configs.
 
 import Identity
 import Primitives
@@ -32,7 +32,7 @@ extension ComposeService {
         }
     }
 
-    /// `SOURCE:TARGET:OPTIONS`, or a target alone.
+    /// Reads a mount in the short syntax: `SOURCE:TARGET:OPTIONS`, or only a target.
     private mutating func readShort(_ text: String, _ item: ComposeValue) throws(FileNote) {
         let parts = text.split(separator: ":", omittingEmptySubsequences: false).map(String.init)
         guard parts.count <= 3, parts.allSatisfy({ !$0.isEmpty }) else {
@@ -65,7 +65,7 @@ extension ComposeService {
         ["/", ".", "~"].contains(where: source.hasPrefix)
     }
 
-    /// A path, or the name of a volume.
+    /// Parses a mount's source, which is either a host path or the name of a volume.
     func source(_ text: String, _ item: ComposeValue) throws(FileNote) -> Volume.Source {
         ComposeService.isPath(text)
             ? .path(item.source.whole(text, home: readerContext.home)) : try named(text, item)
@@ -88,7 +88,7 @@ extension ComposeService {
                 try item["bind"]?["create_host_path"]?.flag("create_host_path") ?? !ComposeService.isFile(
                     source, at: target)
             let word: String = try item["bind"]?["propagation"]?.string("propagation") ?? ""
-            // Earlier releases accepted any word here.
+            // Tolerate an unknown propagation mode, because earlier releases accepted any value.
             try mount(
                 .path(path), at: target, isReadOnly: isReadOnly, isMade: isMade,
                 propagation: MountPropagation(word) ?? .none, item)
@@ -99,7 +99,8 @@ extension ComposeService {
         }
     }
 
-    /// Whether both ends of a bind have the name of a file. A directory in place of a missing one would only hide the mistake.
+    /// Returns whether both the source and the target look like file names. A missing source is then not created, because a
+    /// directory in its place would hide the mistake.
     private static func isFile(_ source: String, at target: String) -> Bool {
         [source, target].allSatisfy { path in
             let name = (path.split(separator: "/", omittingEmptySubsequences: false).last ?? "")
@@ -110,7 +111,7 @@ extension ComposeService {
         }
     }
 
-    /// An anonymous volume is named after its mount point.
+    /// Returns the name of an anonymous volume, which is derived from its mount point.
     private func nameless(_ target: String) -> String {
         ComposeWorkload.ImageVolume(owner: configuration.workload, target: target).name
     }
@@ -136,7 +137,7 @@ extension ComposeService {
                 fix: "mount it on the host, and bind-mount that directory instead")
         }
         let options = value["driver_opts"]
-        // Variables that aren't set leave empty texts.
+        // Treat empty options as absent, because unset variables expand to empty strings.
         let type = options?["type"]?.text ?? options?["o"]?.text ?? ""
         guard !type.isEmpty else { return source }
         let device = options?["device"]?.text ?? ""
@@ -156,7 +157,7 @@ extension ComposeService {
         return source
     }
 
-    /// Why a host's path can't be mounted for an image's program; nil if it can.
+    /// Returns the reason why a host path can't be mounted into a container, or nil if it can.
     private static func obstacle(to path: String) -> String? {
         if engineSockets.contains(where: { path.hasSuffix("/" + $0) }),
             case .refused(let what, let fix) = noEngine
@@ -194,7 +195,7 @@ extension ComposeService {
             }
         }
         configuration.image.volumes.removeAll { $0.target == location }
-        // A directory in memory would stay empty.
+        // Never mount a tmpfs read-only, because it would stay empty.
         let isMemory = if case .memory = source { true } else { false }
         configuration.image.volumes.append(
             Volume(
@@ -204,14 +205,17 @@ extension ComposeService {
     mutating func readVolumesFrom(_ value: ComposeValue) throws(FileNote) {
         var seen: Set<String> = [entry.key]
         try takeVolumes(value, isReadOnly: false, &seen)
-        // The other service fills new volumes from its image. A step of `pre_start` comes before its service.
+        // Start after the source service, which populates new volumes from its image. A `pre_start` step is exempt, because it
+        // runs before its service.
         for name in value.items.compactMap({ $0.text?.prefix { $0 != ":" } }).map(String.init)
         where !project.steps.contains(entry.key) && !project.hasNone(name) && name != entry.key {
             if let other = names.workloads[name] { need(other, .started) }
         }
     }
 
-    /// - Parameter seen: services whose volumes it has already.
+    /// Adds the volumes of the services in `volumes_from`, recursively.
+    ///
+    /// - Parameter seen: the services whose volumes were already added.
     private mutating func takeVolumes(
         _ value: ComposeValue, isReadOnly: Bool, _ seen: inout Set<String>
     ) throws(FileNote) {
@@ -247,7 +251,7 @@ extension ComposeService {
         }
     }
 
-    /// `tmpfs: /run:size=64m`
+    /// Reads `tmpfs` entries such as `/run:size=64m`.
     mutating func readMemoryDirectories(_ value: ComposeValue) throws(FileNote) {
         for item in value.items {
             let parts = try item.string("tmpfs").split(separator: ":", maxSplits: 1).map(String.init)
@@ -301,7 +305,7 @@ extension ComposeService {
                 workload.grantedPaths.append(file)
                 continue
             }
-            // The name becomes a path.
+            // Validate the name, because it becomes part of a path.
             let volume = try item.checked { () throws(ConfigurationError) in
                 try ConfigurationGrammar.volumeName(
                     "\(section).\(name)" + (hasOwner ? ".\(configuration.workload.name)" : ""))
@@ -316,7 +320,7 @@ extension ComposeService {
         }
     }
 
-    /// `0440`, which YAML may have made 288 of.
+    /// Parses a file mode such as `0440`, which YAML may already have converted to the decimal 288.
     private static func mode(_ value: ComposeValue) throws(FileNote) -> UInt32 {
         let text = try value.string("mode")
         let digits = text.hasPrefix("0o") ? String(text.dropFirst(2)) : text

@@ -5,7 +5,7 @@ import Primitives
 import Workloads
 
 extension ComposeService {
-    // MARK: Order
+    // MARK: Start dependencies
 
     mutating func need(_ workload: WorkloadName, _ condition: Need.Condition) {
         guard !configuration.needs.contains(where: { $0.workload == workload }) else { return }
@@ -55,7 +55,7 @@ extension ComposeService {
         } else {
             let words = try test.strings("test")
             check = try test.checked { () throws(ConfigurationError) in
-                // Further words are the shell's own arguments.
+                // With `CMD-SHELL`, pass any additional words to the shell as its own arguments.
                 words.first == "CMD-SHELL" && words.count > 2
                     ? HealthCheck(test: .command(["/bin/sh", "-c"] + words.dropFirst()))
                     : try ConfigurationGrammar.healthCheck(words: words)
@@ -75,7 +75,7 @@ extension ComposeService {
         ]
         for (key, location) in durations {
             guard let duration = try self.duration(value[key], key) else { continue }
-            // To docker, zero means the default.
+            // As in Docker, a zero duration selects the default, except for `start_period`.
             if duration.milliseconds > 0 || key == "start_period" { check[keyPath: location] = duration }
         }
         if let contradiction = check.contradiction { throw value.note(contradiction) }
@@ -88,10 +88,10 @@ extension ComposeService {
         return try value.checked { () throws(ConfigurationError) in try ConfigurationGrammar.duration(text) }
     }
 
-    // MARK: Ends
+    // MARK: Restarting and stopping
 
     mutating func readRestart(_ value: ComposeValue) throws(FileNote) {
-        // Without quotes, `no` is a truth value to some writers of YAML.
+        // Read the value as text, because some YAML writers treat an unquoted `no` as a boolean.
         var text = try value.string("restart")
         if text.lowercased().hasPrefix("on-failure:") {
             tell(.otherwise("the program is restarted indefinitely, with backoff"))
@@ -131,7 +131,7 @@ extension ComposeService {
         }
     }
 
-    // MARK: Count and place
+    // MARK: Instance count and placement
 
     mutating func readCount(_ value: ComposeValue) throws(FileNote) {
         let text = try value.string("scale")
@@ -152,7 +152,7 @@ extension ComposeService {
             throw value.note("unknown mode \(mode)", fix: "use replicated or global")
         }
         if let condition = try value["restart_policy"]?["condition"]?.string("condition") {
-            // Files have the words of `restart` here, too.
+            // Also accept the values of `restart`, because existing files use them here.
             let restart = condition == "any" ? .always : try? ConfigurationGrammar.restart(condition)
             guard let restart else {
                 throw value.note(
@@ -189,7 +189,7 @@ extension ComposeService {
         configuration.placement.reserve = reserve
     }
 
-    /// `node.labels.disk == ssd`
+    /// Reads a placement constraint such as `node.labels.disk == ssd`.
     private mutating func readConstraint(_ value: ComposeValue) throws(FileNote) {
         let text = try value.string("constraints").filter { $0 != " " }
         let subjects = [("node.hostname", "host"), ("node.labels.", ""), ("engine.labels.", "")]
@@ -203,9 +203,9 @@ extension ComposeService {
         configuration.placement.conditions.append(condition)
     }
 
-    // MARK: Rights
+    // MARK: Process limits and isolation
 
-    /// The limits' numbers for setrlimit(2) on Linux.
+    /// The setrlimit(2) resource number of each ulimit on Linux.
     private static let limitNumbers: [String: UInt32] = [
         "cpu": 0, "fsize": 1, "data": 2, "stack": 3, "core": 4, "rss": 5, "nproc": 6, "nofile": 7,
         "memlock": 8,
@@ -240,7 +240,7 @@ extension ComposeService {
         throw value.note("unsupported runtime \(text)", fix: "remove it")
     }
 
-    /// Refuses a setting that would share something that each service has to itself.
+    /// Rejects a setting that would share a resource that is private to each service. `what` names that resource.
     mutating func readSharing(_ value: ComposeValue, _ what: String) throws(FileNote) {
         let text = try value.string(what)
         guard !["", "private", "shareable", "none"].contains(text) else { return }

@@ -4,7 +4,7 @@ import Primitives
 import Workloads
 
 extension ComposeService {
-    /// - Parameter what: the limit, as a config file of mesh's own calls it.
+    /// - Parameter what: the limit's name in mesh's own config format.
     mutating func readLimit(_ value: ComposeValue, of what: String) throws(FileNote) {
         var limits = configuration.limits
         let text = try value.string(what)

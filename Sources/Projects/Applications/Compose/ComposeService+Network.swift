@@ -5,7 +5,7 @@ import Primitives
 import Workloads
 
 extension ComposeService {
-    /// Services that share a network call each other; one that isn't in closed networks alone has a way out.
+    /// Allows connections between services that share a network, and allows egress unless all the service's networks are `internal`.
     mutating func readNetworks() throws(FileNote) {
         for network in value["networks"]?.entries ?? [] {
             _ = try network.value["aliases"]?.strings("aliases")
@@ -41,7 +41,7 @@ extension ComposeService {
         configuration.names = names.knownNames(of: entry.key, among: neighbours)
     }
 
-    /// Skips a name that couldn't be looked up anyway.
+    /// Adds an alias, given as `NAME=TARGET`. Skips a name that is already defined, or is invalid and so couldn't be looked up anyway.
     private mutating func know(_ text: String) {
         guard
             let name = try? ConfigurationGrammar.knownName(text, namespace: configuration.workload.namespace),
@@ -71,7 +71,7 @@ extension ComposeService {
         }
     }
 
-    /// `db:database` is another name at this service alone.
+    /// Reads `links`. An entry such as `db:database` defines an alias that only this service sees.
     mutating func readLinks(_ value: ComposeValue) throws(FileNote) {
         for item in value.items {
             let parts = try item.string("links").split(separator: ":").map(String.init)
@@ -132,7 +132,7 @@ extension ComposeService {
         }
     }
 
-    /// The host's ports that the project's services name.
+    /// Returns the host ports that the project's services publish explicitly.
     static func fixedPorts(of project: ComposeProject) -> Set<ServicePort> {
         var ports: Set<ServicePort> = []
         for item in (project.root["services"]?.entries ?? []).flatMap({ $0.value["ports"]?.items ?? [] }) {
@@ -169,7 +169,7 @@ extension ComposeService {
                         "\(target)\(kind) is published on the free host port \(port)\(kind)"))
             }
             publication.isOnOwnHost = entry.isOnOwnHost
-            // Some files say the same for IPv4 and for IPv6.
+            // Skip duplicates, because some files list the same port for IPv4 and for IPv6.
             if configuration.publish.contains(publication) { continue }
             configuration.publish.append(publication)
         }
@@ -179,7 +179,7 @@ extension ComposeService {
 /// An entry of `ports:`.
 struct PortEntry: Hashable {
     var address: IPAddress?
-    /// Nil for any free port.
+    /// The host ports to publish on, or nil for any free port.
     var published: ClosedRange<UInt16>?
     var targets: ClosedRange<UInt16>
     var flowProtocol = FlowProtocol.tcp
@@ -192,11 +192,11 @@ struct PortEntry: Hashable {
             if item.isSplit(unless: ["target"]) { _ = try item.entry(joint: ":") }
             try self.init(long: item)
         }
-        // That is every address, and IPv6's are meant as well.
+        // Treat either wildcard address as all addresses, both IPv4 and IPv6.
         if ["0.0.0.0", "::"].contains(address?.description) { address = nil }
     }
 
-    /// `[ADDRESS:][PORTS:]PORTS[/PROTOCOL]`
+    /// Parses the short syntax, `[ADDRESS:][PORTS:]PORTS[/PROTOCOL]`.
     init(short text: String, _ item: ComposeValue) throws(FileNote) {
         var rest = text
         if let slash = text.lastIndex(of: "/") {

@@ -1,4 +1,4 @@
-// The mappings in `x-mesh`'s `serves` and `accepts`, translated to the form of their flags.
+// Converts the mapping entries of `serves` and `accepts` in `x-mesh` to the string syntax of their command-line flags.
 
 import Workloads
 
@@ -23,7 +23,7 @@ extension ComposeService {
                         "an entry of \(key.name) has no key \(entry.key)",
                         fix: "use \(known.joined(separator: ", "))")
                 }
-                // An empty value must not pass for an omitted key, which allows more.
+                // Reject an empty value instead of treating the key as omitted, which would be more permissive.
                 guard !entry.value.items.isEmpty else {
                     throw entry.value.note("\(entry.key) is empty", fix: "add a value, or remove the entry")
                 }

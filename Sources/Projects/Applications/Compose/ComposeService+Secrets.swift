@@ -1,9 +1,9 @@
-// The source of a secret or config: a file, a file of SOPS, a command, a variable, or a text.
+// Determines the source of a secret or config: a file, a SOPS-encrypted file, a command, a variable, or inline text.
 
 import Workloads
 
 extension ComposeService {
-    /// - Parameter isSecret: a config's file is never decrypted.
+    /// - Parameter isSecret: whether the entry is a secret. A config's file is decrypted only if its `x-mesh` sets `decrypt`.
     func source(of entry: ComposeValue.Entry, isSecret: Bool) throws(FileNote)
         -> ComposeWorkload.ManagedFile.Content
     {
@@ -26,7 +26,7 @@ extension ComposeService {
         return .output(command)
     }
 
-    /// No shell reads the words, so that a variable's value is never a command.
+    /// Parses the command that prints a secret. No shell runs it, so that a variable's value can't inject a command.
     private static func secretWords(_ value: ComposeValue) throws(FileNote) -> [String] {
         let words: [String]
         if let text = value.text {

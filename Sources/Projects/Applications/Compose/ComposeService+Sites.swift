@@ -1,9 +1,9 @@
-// `site:` under `x-mesh`, and the line that would do what a service's labels or variables ask of another proxy.
+// Reads `site:` under `x-mesh`, and suggests a `site:` for services whose labels or variables configure another reverse proxy.
 
 import Workloads
 
 extension ComposeService {
-    /// The texts for the table of keys, one for each entry.
+    /// Converts each `site:` entry to the string form that `ConfigurationKey` parses.
     static func siteTexts(_ value: ComposeValue) throws(FileNote) -> [String] {
         var texts: [String] = []
         for item in value.items {
@@ -24,12 +24,12 @@ extension ComposeService {
         return texts
     }
 
-    /// The ports of `expose`.
+    /// The ports listed in `expose`, without their protocols.
     var exposedPorts: [String] {
         (value["expose"]?.items ?? []).compactMap { $0.text?.prefix { $0 != "/" } }.map(String.init)
     }
 
-    /// Gives sites without a port the exposed one.
+    /// Sets the port of each site that has none, if the service exposes exactly one port.
     mutating func completeSites() {
         guard exposedPorts.count == 1 else { return }
         for index in configuration.placement.sites.indices
@@ -38,7 +38,8 @@ extension ComposeService {
         }
     }
 
-    /// Nil where it has a site, or wants none.
+    /// A suggested `site:` setting equivalent to the service's proxy labels or `VIRTUAL_HOST`. Nil if it has neither, or already
+    /// has a site.
     var siteOffer: FileNote? {
         guard configuration.placement.sites.isEmpty else { return nil }
         let variables = (try? value["environment"]?.pairs()) ?? []
@@ -57,7 +58,7 @@ extension ComposeService {
             guard let site = try? Site(fields: route.hosts.map { ("name", $0) } + fields) else { continue }
             let names = site.names.map { $0.hasPrefix("*") ? "\"\($0)\"" : $0 }.joined(separator: ", ")
             let rest = fields.map { ", \($0): \($1.contains(",") ? "\"\($1)\"" : $1)" }.joined()
-            // The placeholder is refused as it stands, so that nobody opens the site by pasting the line.
+            // Use a placeholder that mesh rejects, so that pasting the suggestion unchanged can't expose a protected site.
             let password = route.guards.isEmpty ? "" : ", password: USER-AND-PASSWORD"
             let text = "{name: \(site.names.count == 1 ? names : "[\(names)]")\(rest)\(password)}"
             if !entries.contains(text) { entries.append(text) }

@@ -1,11 +1,12 @@
-// A service whose Redis is replaced by mesh's own state.
+// Replaces a Redis service with mesh's built-in state store.
 
 import Identity
 import Primitives
 import Workloads
 
 extension ComposeService {
-    /// `state: eventual`: the service's own program isn't run, and mesh's state answers in its place.
+    /// Reads a setting such as `state: eventual`, with which mesh's state store serves the requests instead of the service's own
+    /// program.
     mutating func readState(_ value: ComposeValue) throws(FileNote) {
         let text = try value.string("state")
         let consistency = try value.checked { () throws(ConfigurationError) in
@@ -52,7 +53,8 @@ extension ComposeService {
                 file: value.source.path))
     }
 
-    /// The state starts without a password, so a service that restricts its clients must not be replaced.
+    /// Warns about the Redis settings that `state:` drops. Throws if any restricts access, because the state store starts without
+    /// a password.
     private mutating func reportDroppedSettings(at location: ComposeValue) throws(FileNote) {
         let settings: RedisSettings = redisSettings
         guard settings.access.isEmpty else {

@@ -1,7 +1,8 @@
-// Converts a service to a workload: its command and variables. Extensions in the neighbouring files read its other keys.
+// Converts a compose service to a workload. This file reads its command and variables, and extensions in adjacent files read its
+// other keys.
 //
-// Each key's row in the table calls its function here. That function may report a finding, which replaces the table's default; an
-// error is a refusal of that key, and the others are read all the same.
+// Each row of the `ComposeKey` table calls its parsing function on this type. That function may report a finding, which replaces
+// the table's default. A thrown error rejects that key, and the remaining keys are still read.
 
 import Identity
 import Primitives
@@ -19,10 +20,10 @@ package struct ComposeService {
     var routes: [TraefikLabels.Route] = []
     /// See `TraefikLabels.openMiddlewares`.
     var openMiddlewares: Set<String> = []
-    /// The location of the current key.
+    /// The line, key path and file of the key that is being read.
     private var location = (line: 1, key: "", file: "")
 
-    /// The entries of `scratch:`, `shared:` and `local:` at the top that name its mounts, each behind its key.
+    /// The top-level `scratch:`, `shared:` and `local:` entries that match this service's mounts, each as `KEY SOURCE`.
     var matchedExceptions: Set<String> = []
 
     init(
@@ -51,7 +52,7 @@ package struct ComposeService {
         attempt(entry) { (service) throws(FileNote) in try service.readNetworks() }
         for row in ComposeKey.service {
             guard let reader = row.read, let found = value.entry(named: row.name) else { continue }
-            // mesh's own keys come last.
+            // Skip `x-mesh` here, because it is read last.
             if row.name == "x-mesh" { continue }
             attempt(found) { (service) throws(FileNote) in try reader(&service, found.value) }
         }
@@ -118,7 +119,7 @@ package struct ComposeService {
 
     /// Records how the current key is handled.
     ///
-    /// - Parameter line: where that isn't the key's.
+    /// - Parameter line: the line to report, if it differs from the key's line.
     mutating func tell(_ fate: ComposeKey.Fate, at line: Int? = nil) {
         findings.append(
             ComposeFinding(file: location.file, line: line ?? location.line, key: location.key, fate: fate))
@@ -137,14 +138,14 @@ package struct ComposeService {
         if try value.flag(location.key) { tell(fate) }
     }
 
-    // MARK: What runs
+    // MARK: Image and command
 
     mutating func readImage(_ value: ComposeValue) throws(FileNote) {
         let name = try value.string("image")
         guard !name.isEmpty, !name.utf8.contains(where: { $0 <= 0x20 }) else {
             throw value.note("\"\(name)\" is not a valid image name", fix: "use a name such as nginx:1.27")
         }
-        // Normalized as in a config, so that the next mesh apply finds no change.
+        // Normalize the name as a mesh config does, so that the next `mesh apply` detects no change.
         configuration.image.name = try value.checked { () throws(ConfigurationError) in
             try ImageName(parsing: name).familiar
         }
@@ -175,7 +176,7 @@ package struct ComposeService {
         configuration.image.entrypoint = words.isEmpty && !value.isNull ? [""] : words
     }
 
-    /// A list as it stands; a text as a shell would split it.
+    /// Returns a command's arguments. A list is used as it is, and a string is split as a shell would split it.
     private mutating func words(_ value: ComposeValue, _ key: String) throws(FileNote) -> [String] {
         guard value.text != nil else { return try value.strings(key) }
         let text = try value.string(key)
@@ -213,7 +214,7 @@ package struct ComposeService {
         try setEnvironment(try fileVariables(beside: own) + variables, value)
     }
 
-    /// `True` without quotes is a truth value, which docker spells `true`.
+    /// Returns a variable's value. Lowercases an unquoted boolean such as `True`, as Docker does.
     private static func variable(_ entry: ComposeValue.Entry) throws(FileNote) -> String {
         let text = try entry.value.string(entry.key)
         guard case .text(_, isPlain: true) = entry.value.content,
@@ -232,13 +233,15 @@ package struct ComposeService {
         configuration.image.environment = variables
     }
 
-    /// For a service that has `env_file` alone.
+    /// Reads `env_file` if the service has no `environment`. Otherwise `readEnvironment` reads both.
     mutating func readVariablesFiles(_ value: ComposeValue) throws(FileNote) {
         guard self.value["environment"] == nil else { return }
         try setEnvironment(try fileVariables(beside: [:]), value)
     }
 
-    /// - Parameter own: the service's `environment`, which the files may name.
+    /// Returns the variables from the service's `env_file` entries.
+    ///
+    /// - Parameter own: the service's `environment`, whose variables the files may refer to.
     private mutating func fileVariables(beside own: [String: String]) throws(FileNote) -> [String] {
         var variables: [String] = []
         var earlier: [String: String] = [:]
@@ -277,7 +280,7 @@ package struct ComposeService {
 
     mutating func readUser(_ value: ComposeValue) throws(FileNote) {
         let text = try value.string("user")
-        // `${UID}:${GID}` where neither is set.
+        // Ignore `:`, which `${UID}:${GID}` expands to if neither variable is set.
         guard !text.isEmpty, text != ":" else { return }
         configuration.user = try value.checked { () throws(ConfigurationError) in
             try WorkloadConfiguration.User(parsing: text)
@@ -291,7 +294,7 @@ package struct ComposeService {
         }
     }
 
-    // MARK: mesh's own keys
+    // MARK: Keys under `x-mesh`
 
     mutating func readOwn(_ value: ComposeValue) throws(FileNote) {
         if case .list = value.content {
@@ -314,7 +317,7 @@ package struct ComposeService {
         if let state = value["state"] { try readState(state) }
     }
 
-    /// The value replaces the one derived from other keys.
+    /// Reads one `x-mesh` key into the configuration, replacing any value derived from standard compose keys.
     mutating func read(_ key: ConfigurationKey, _ value: ComposeValue) throws(FileNote) {
         let own = ConfigurationNames(
             namespace: configuration.workload.namespace, trustDomain: host.trustDomain)

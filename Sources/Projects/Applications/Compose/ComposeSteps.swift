@@ -1,23 +1,23 @@
-// `pre_start`: each step becomes a service of its own, which runs once, after the step before it and before its service.
+// Implements `pre_start`. Each step becomes a separate service that runs once, after the previous step and before its parent service.
 
 import Primitives
 
 enum ComposeSteps {
-    /// A step has these keys of its service.
+    /// The keys that a step inherits from its service.
     private static let inherited: Set<String> = [
         "environment", "env_file", "working_dir", "secrets", "configs", "tmpfs", "depends_on", "links",
         "extra_hosts",
         "profiles",
     ]
-    /// A step without an image of its own has these, too.
+    /// The additional keys that a step inherits if it has no image of its own.
     private static let ofImage: Set<String> = ["image", "build", "pull_policy", "user"]
-    /// And these keys of `x-mesh`.
+    /// The `x-mesh` keys that a step inherits from its service.
     private static let ofMesh: Set<String> = ["calls", "egress", "names", "hosts", "datapath"]
     private static let own: Set<String> = [
         "command", "image", "user", "working_dir", "environment", "privileged",
     ]
 
-    /// - Returns: the project with the steps among its services, and their names.
+    /// Returns the project with each `pre_start` step added as a service, and the names of these services.
     static func expanded(_ root: ComposeValue) throws(FileNote) -> (root: ComposeValue, steps: Set<String>) {
         guard let services = root["services"],
             services.entries.contains(where: { $0.value["pre_start"] != nil })
@@ -58,7 +58,7 @@ enum ComposeSteps {
         var step = service.with(.mapping(service.entries.filter { keys.contains($0.key) }))
         step = step.setting("volumes_from", to: item.with(.list([item.implying(name)])))
         if let networks = service["networks"] {
-            // Without the service's aliases.
+            // Copy only the network names, so that the step doesn't get the service's aliases.
             let names = try networks.pairs(separators: "").map { networks.implying($0.key) }
             step = step.setting("networks", to: networks.with(.list(names)))
         }

@@ -1,4 +1,4 @@
-// The keys of a service.
+// The table of a compose service's keys, and how mesh handles each.
 
 import Workloads
 

@@ -1,4 +1,4 @@
-// The keys of a compose file, but for those of a service.
+// The table of a compose file's keys, except those of a service.
 
 extension ComposeKey {
     /// The top-level keys of a file.
@@ -64,17 +64,17 @@ extension ComposeKey {
         "mesh has no store for secrets and configs", fix: "use file: with a file next to the compose file")
 }
 
-// MARK: - For the documentation
+// MARK: - Generating the documentation
 
 extension ComposeKey {
     /// A row of docs/reference/compose-keys.md.
     package struct Line: Sendable {
-        /// `services.*.ports`
+        /// The key's path, such as `services.*.ports`.
         package let path: String
         package let key: ComposeKey
     }
 
-    /// Each key with those below it, but for those that share a parent's fate.
+    /// All keys of the table with their paths, each followed by its nested keys.
     package static var lines: [Line] { lines(file, below: "") }
 
     private static func lines(_ keys: [ComposeKey], below path: String) -> [Line] {

@@ -1,11 +1,11 @@
-// A value of a compose file, with the place where it stands. Readers of YAML make them; nothing here knows YAML.
+// A value in a compose file, with its source location. The YAML parsers create these values; this file doesn't depend on YAML.
 
 import Primitives
 import Workloads
 
-/// A file of a project.
+/// The path and base directory of one of a project's compose files.
 package final class ComposeSource: Sendable {
-    /// As messages name it.
+    /// The file's path, as shown in messages.
     package let path: String
     /// The base directory of the file's relative paths.
     package let directory: String
@@ -15,7 +15,7 @@ package final class ComposeSource: Sendable {
         self.directory = directory
     }
 
-    /// The path with the directory before it where it doesn't begin at the root, and without `.` and `..`.
+    /// Resolves `path` against the file's base directory, expanding `~` and removing `.` and `..` components.
     func whole(_ path: String, home: String) -> String {
         MountRoles.whole(path == "~" || path.hasPrefix("~/") ? home + path.dropFirst() : path, in: directory)
     }
@@ -24,7 +24,7 @@ package final class ComposeSource: Sendable {
 package final class ComposeValue: Sendable {
     package enum Content: Sendable {
         case null
-        /// `isPlain`: written without quotes.
+        /// A scalar. `isPlain` is true if it was written without quotes.
         case text(String, isPlain: Bool)
         case list([ComposeValue])
         case mapping([Entry])
@@ -32,7 +32,7 @@ package final class ComposeValue: Sendable {
 
     package struct Entry: Sendable {
         package let key: String
-        /// Where the key stands, which is mostly where its value does.
+        /// The line of the key, which is usually also the line of its value.
         package let line: Int
         package let value: ComposeValue
 
@@ -55,9 +55,9 @@ package final class ComposeValue: Sendable {
     package let content: Content
     package let joining: Joining
     package let source: ComposeSource
-    /// From 1.
+    /// The value's line number, starting at 1.
     package let line: Int
-    /// The positions of the keys of a long mapping.
+    /// An index from key to entry position, built only for mappings with more than eight entries.
     private let positions: [String: Int]?
 
     package init(_ content: Content, joining: Joining = .usual, source: ComposeSource, line: Int) {
@@ -72,7 +72,7 @@ package final class ComposeValue: Sendable {
         }
     }
 
-    /// The same place with other content.
+    /// Returns a value with the same source location and merge tag, but different content.
     func with(_ content: Content) -> ComposeValue {
         ComposeValue(content, joining: joining, source: source, line: line)
     }
@@ -92,7 +92,7 @@ package final class ComposeValue: Sendable {
         return positions[key].map { entries[$0] }
     }
 
-    /// The same mapping with this value for the key; without the key for nil.
+    /// Returns this mapping with `key` set to `value`, or with `key` removed if `value` is nil.
     func setting(_ key: String, to value: ComposeValue?) -> ComposeValue {
         var entries = entries
         let index = entries.firstIndex { $0.key == key }
@@ -106,18 +106,18 @@ package final class ComposeValue: Sendable {
         return with(.mapping(entries))
     }
 
-    /// A text in the same place, which the file implies.
+    /// Returns a synthesized string value with this value's source location.
     func implying(_ text: String) -> ComposeValue {
         ComposeValue(.text(text, isPlain: false), source: source, line: line)
     }
 
-    /// A mapping in the same place, which the file implies.
+    /// Returns a synthesized mapping with this value's source location.
     func implying(_ pairs: KeyValuePairs<String, ComposeValue>) -> ComposeValue {
         ComposeValue(
             .mapping(pairs.map { Entry(key: $0, line: line, value: $1) }), source: source, line: line)
     }
 
-    /// The entries of a list; anything else is a list of one, and nothing is none.
+    /// The items of a list. Null has no items, and any other value is treated as a single item.
     var items: [ComposeValue] {
         switch content {
         case .list(let items): items
@@ -126,9 +126,9 @@ package final class ComposeValue: Sendable {
         }
     }
 
-    /// `[A=1, B]` as `{A: 1, B: }`.
+    /// Returns the value as mapping entries, converting a list such as `[A=1, B]` to `{A: 1, B: }`.
     ///
-    /// - Parameter separators: what may stand between a name and its value; empty for a list of names.
+    /// - Parameter separators: the characters that may separate a name from its value, or empty for a list of names.
     func pairs(separators: String = "=") throws(FileNote) -> [Entry] {
         if case .mapping(let entries) = content { return entries }
         var found: [Entry] = []
@@ -147,10 +147,10 @@ package final class ComposeValue: Sendable {
         return found
     }
 
-    /// An entry of a list of texts. After a colon and a blank, YAML makes a mapping of `- A: b`.
+    /// Returns this item of a string list. Throws if YAML has parsed it as a mapping, as it does with `- A: b`.
     ///
-    /// - Parameter joint: what stands between a name and its value in this list; empty where names alone stand there; nil
-    ///   for any text.
+    /// - Parameter joint: the list's separator between name and value, for the suggested fix. Empty if the list has only names,
+    ///   or nil for arbitrary strings.
     func entry(joint: String?) throws(FileNote) -> String {
         if let text { return text }
         guard case .mapping(let entries) = content, entries.count == 1, let name = entries.first?.key else {
@@ -168,7 +168,7 @@ package final class ComposeValue: Sendable {
         throw note("\"\(name.prefix(80)):\" starts a mapping in a list of strings", fix: fix)
     }
 
-    /// Whether an entry of ports or volumes is `8080: 80`, where `8080:80` is meant.
+    /// Returns whether a `ports` or `volumes` item is a mistyped `8080: 80`, which YAML reads as a mapping, instead of `8080:80`.
     func isSplit(unless known: Set<String>) -> Bool {
         entries.count == 1 && !known.contains(entries[0].key)
     }
@@ -187,9 +187,9 @@ package final class ComposeValue: Sendable {
 
     func note(_ error: ConfigurationError) -> FileNote { FileNote(line, error, file: source.path) }
 
-    // MARK: Checked readings
+    // MARK: Validating accessors
 
-    /// A text, number or truth value, as it is written.
+    /// Returns a scalar (string, number or boolean) as written. Throws for any other value.
     func string(_ key: String) throws(FileNote) -> String {
         guard let text else {
             throw note(
@@ -198,9 +198,9 @@ package final class ComposeValue: Sendable {
         return text
     }
 
-    /// Reads one text or a list of them.
+    /// Reads a single string or a list of strings.
     ///
-    /// - Parameter joint: as `entry` has it.
+    /// - Parameter joint: the separator between name and value, as for `entry`.
     func strings(_ key: String, joint: String? = nil) throws(FileNote) -> [String] {
         var texts: [String] = []
         for item in items {
@@ -218,12 +218,12 @@ package final class ComposeValue: Sendable {
         }
     }
 
-    /// Runs a grammar of mesh's own, whose errors get this value's location.
+    /// Runs `body`, which calls one of mesh's config parsers, and adds this value's source location to any error.
     func checked<Value>(_ body: () throws(ConfigurationError) -> Value) throws(FileNote) -> Value {
         do throws(ConfigurationError) { return try body() } catch { throw note(error) }
     }
 
-    /// Bytes: `512m`, `1.5gb`, `1073741824`.
+    /// Parses a byte size such as `512m`, `1.5gb` or `1073741824`.
     func bytes(_ key: String) throws(FileNote) -> UInt64 {
         let text = try string(key)
         guard let bytes = ConfigurationGrammar.bytes(text), bytes <= 0x1p60 else {
@@ -234,19 +234,19 @@ package final class ComposeValue: Sendable {
 }
 
 extension Limits {
-    /// The size limit for one file.
+    /// The maximum size of one compose file.
     package static let composeFileBytesMaximum = 1 << 20
-    /// Values of one file, each use of an anchor counted.
+    /// The maximum number of values in one compose file, counting each use of a YAML anchor.
     package static let composeValuesMaximum = 100_000
     package static let composeDepthMaximum = 32
-    /// Files that one project consists of.
+    /// The maximum number of files in one compose project.
     package static let composeFilesMaximum = 100
-    /// Times that files are included, each way to a file counted.
+    /// The maximum number of inclusions in a project. A file counts once for each path by which it is included.
     package static let composeInclusionsMaximum = 500
-    /// A text once its variables are replaced.
+    /// The maximum length of a string after variable substitution.
     package static let composeTextBytesMaximum = 1 << 20
-    /// Defaults of variables in defaults of variables.
+    /// The maximum nesting depth of variables within the default values of other variables.
     package static let composeNestingMaximum = 16
-    /// Ports of one entry's range.
+    /// The maximum number of ports in the range of one `ports` entry.
     package static let composePortsMaximum = 256
 }

@@ -5,7 +5,7 @@ import Primitives
 import Workloads
 
 package struct ComposeWorkload: Sendable {
-    /// When its image is fetched.
+    /// The policy for when the service's image is pulled.
     package enum Pulling: String, Hashable, Sendable {
         case whenMissing
         case always
@@ -14,35 +14,34 @@ package struct ComposeWorkload: Sendable {
         case builds
     }
 
-    /// A secret or config that mesh keeps as a volume of one file, since it is no file of the host's, or is to have
-    /// another owner.
+    /// A secret or config that mesh stores as a single-file volume, because it isn't a file on the host or needs a different owner.
     package struct ManagedFile: Hashable, Sendable {
         package enum Content: Hashable, Sendable {
             case text(String)
             /// The content of the file at this path.
             case copy(String)
-            /// All that this command prints.
+            /// The complete output of this command.
             case output(SecretCommand)
         }
 
         /// The volume's name.
         package let name: String
         package let content: Content
-        /// `999:999`, of the image's users; nil for root.
+        /// The file's owner in the image's ids, such as `999:999`, or nil for root.
         package var owner: String?
         package var mode: UInt32 = 0o444
     }
 
-    /// A directory or file of the host's that is to be there.
+    /// A directory or file on the host that the service mounts, and that must exist.
     package struct HostPath: Hashable, Sendable {
         package let path: String
-        /// Docker's habit: a directory is made where nothing is.
+        /// Whether a directory is created if the path doesn't exist, as Docker does.
         package let isMade: Bool
         package let file: String
         package let line: Int
     }
 
-    /// A service whose volumes it takes by `volumes_from`.
+    /// A service whose volumes this service inherits through `volumes_from`.
     package struct VolumeSource: Hashable, Sendable {
         package let workload: WorkloadName
         package let isReadOnly: Bool
@@ -65,49 +64,50 @@ package struct ComposeWorkload: Sendable {
         }
     }
 
-    /// As the file calls it.
+    /// The service's name in the compose file.
     package let service: String
     package let file: String
     package let line: Int
     @Boxed package var configuration: WorkloadConfiguration
-    /// How long it may take to end; nil where the file says nothing.
+    /// How long the service may take to stop, or nil if the file doesn't specify it.
     package var stopTimeout: MonotonicTime.Duration?
     package var limits: [Preparation.Limit] = []
     package var job = JobSettings()
     package var openInput: OpenInput?
-    /// The key `container_name`.
+    /// The value of `container_name`, if set.
     package let containerName: String?
-    /// Whether the file itself forbids a restart, which is also compose's default.
+    /// Whether the file explicitly disables restarts, as opposed to relying on compose's default of no restarts.
     package var forbidsRestart = false
-    /// Directories and files of the host's that lie in its tree.
+    /// The host directories and files that are mounted into the container.
     package var hostPaths: [HostPath] = []
     package var files: [ManagedFile] = []
-    /// `NAME=value`; empty in a project without the Docker API.
+    /// The service's labels, each as `NAME=value`. Empty unless the project uses the Docker API.
     package var labels: [String] = []
-    /// Secrets and configs that are files of the host's.
+    /// The paths of the secrets and configs that are mounted directly from files on the host.
     package var grantedPaths: [String] = []
-    /// The services whose volumes this one takes, directly or indirectly.
+    /// The services whose volumes this service inherits through `volumes_from`, directly or indirectly.
     package var volumeSources: [VolumeSource] = []
-    /// Whether another service takes its volumes.
+    /// Whether another service inherits this service's volumes through `volumes_from`.
     package var sharesVolumes = false
-    /// The image volumes that the service shares or takes; known once their images are here.
+    /// The image-declared volumes that the service shares or inherits. Known only once the images have been pulled.
     package var imageVolumes: [ImageVolume] = []
     @Boxed package var build: ComposeBuild?
     package var pulling = Pulling.whenMissing
-    /// Images that are fetched again at each apply, where they came from a registry.
+    /// The images that are pulled again at each apply, if they came from a registry.
     package var followedImages: [String] = []
-    /// Settings and data that the service runs without.
+    /// Warnings about the settings and data that the service will run without.
     package var warnings: [String] = []
-    /// Health checks are disabled, including the image's own.
+    /// Whether health checks are disabled, including the image's own.
     package var isUnchecked = false
-    /// Services that share its network, itself first: one for each of its programs. Empty where none does.
+    /// The services that share this service's network namespace, starting with itself; each becomes a program. Empty if it isn't
+    /// shared.
     package var members: [ComposeWorkload] = []
     package var networks: [NetworkMembership] = []
-    /// The keys of `x-mesh` that it has from the top of its file, or from a volume. They count only if it has data.
+    /// The `x-mesh` keys inherited from the file's top level or from a volume. They apply only if the service has data.
     package var inheritedKeys: Set<String> = []
-    /// The StatefulSet as `NAMESPACE/NAME`, where no order of starts makes the members change one at a time.
+    /// The StatefulSet that the workload belongs to, as `NAMESPACE/NAME`, if no start order makes its members update one at a time.
     package var parallelSet: String?
-    /// The lines of `calls` by which its instances reach each other, once each has an address.
+    /// The `calls` entries that let the workload's instances reach each other, once each instance has its own address.
     package var ownCalls: [WorkloadConfiguration.Call] = []
     /// See `InstanceStatement.listNames`.
     package var listNames: [String] = []
@@ -121,30 +121,30 @@ package struct ComposeWorkload: Sendable {
     }
 }
 
-/// `build:`, in the terms of `buildah build`.
+/// A service's `build:` settings, translated for `buildah build`.
 package struct ComposeBuild: Hashable, Sendable {
-    /// A directory, or the address of a repository.
+    /// The build context: a directory, or the URL of a repository.
     package var context: String
-    /// Options, each of one word, or of two that stand beside each other.
+    /// Additional command-line options. An option's value, if any, is the next element.
     package var options: [String] = []
-    /// A whole path, or one inside the repository; nil for the usual name.
+    /// The Dockerfile's path, either absolute or within the repository, or nil for the default name.
     package var dockerfile: String?
-    /// In place of a Dockerfile.
+    /// The Dockerfile's text, if it is given inline instead of as a file.
     package var inline: String?
-    /// The stage that is wanted; empty for the last.
+    /// The stage to build, or empty for the last stage.
     package var target = ""
     package var arguments: [String: String] = [:]
-    /// Further contexts, by the names that the Dockerfile has for them.
+    /// Additional build contexts that are directories, keyed by the names that the Dockerfile uses for them.
     package var directories: [String: String] = [:]
     package var images: [String: String] = [:]
     package var secrets: [String: ComposeWorkload.ManagedFile.Content] = [:]
-    /// Base images are fetched again.
+    /// Whether base images are pulled again.
     package var pulls = false
     package var line = 1
 
     package var isLocal: Bool { context.hasPrefix("/") }
 
-    /// The image's name if the service names none.
+    /// Returns the default name of the built image, for a service that specifies no `image`.
     static func imageName(of workload: WorkloadName) -> String {
         "\(workload.namespace)-\(workload.name):latest"
     }
@@ -152,9 +152,9 @@ package struct ComposeBuild: Hashable, Sendable {
 
 /// The host's facilities that a project's services need.
 package struct ComposeHost {
-    /// A port of the host for one that the program listens on, which stays the same from then on.
+    /// Chooses a free host port in the range for a published port. The choice stays the same from then on.
     package var freePort: (WorkloadName, Publication, ClosedRange<UInt16>) -> UInt16?
-    /// The program that passes connections on to `state.mesh`, with its arguments.
+    /// The command of the program that relays connections to `state.mesh`.
     package var stateRelay: [String]
     package var trustDomain: String?
 
@@ -170,7 +170,7 @@ package struct ComposeHost {
 }
 
 extension ComposeHost {
-    /// The same host, whose free ports are none of these.
+    /// Returns a copy whose `freePort` never chooses a port in `fixed`.
     func avoiding(_ fixed: Set<ServicePort>) -> ComposeHost {
         var host = self
         host.freePort = { [freePort] workload, publication, range in
@@ -181,7 +181,7 @@ extension ComposeHost {
 }
 
 extension Set<ServicePort> {
-    /// A port that `find` offers and that is none of these, which files name and nobody listens on yet.
+    /// Returns a free port from `find` that isn't in this set, which holds the ports that files publish but nothing listens on yet.
     func freePort(
         in range: ClosedRange<UInt16>, _ flowProtocol: FlowProtocol, find: (ClosedRange<UInt16>) -> UInt16?
     ) -> UInt16? {
@@ -189,7 +189,7 @@ extension Set<ServicePort> {
         for _ in 0...count {
             guard let port = find(rest) else { return nil }
             guard contains(ServicePort(port, flowProtocol)) else { return port }
-            // Given the full range, the kernel chooses a different port each time.
+            // Retry with the full range, because the kernel then chooses a different port each time.
             if rest == 1...UInt16.max { continue }
             guard port < rest.upperBound else { return nil }
             rest = port + 1...rest.upperBound

@@ -1,17 +1,17 @@
-// As much of a Dockerfile as mesh has to know before buildah reads it: the images that it begins with. Pure.
+// Parses the parts of a Dockerfile that mesh needs before it runs buildah, mainly its base images.
 
 package struct Dockerfile {
-    /// Images that `FROM` and `COPY --from` name: as they are written, and with the values of their variables.
+    /// The images that `FROM` and `COPY --from` refer to, both as written and with variables substituted.
     package private(set) var images: [(written: String, name: String)] = []
-    /// The line of the first here-document (`RUN <<EOF`), which buildah reads from 1.33 on.
+    /// The line of the first here-document (`RUN <<EOF`), which requires buildah 1.33 or later.
     package private(set) var hereDocumentLine: Int?
-    /// Without `--link`, which only makes docker's cache better and which buildah refuses.
+    /// The Dockerfile's text without `--link`, which only improves Docker's caching and which buildah rejects.
     package private(set) var text = ""
-    /// `base` is the image that it goes back to, through other stages.
+    /// The build stages. `base` is the external image that a stage ultimately derives from.
     private var stages: [(name: String, base: String, setsHealth: Bool)] = []
     private var variables: [String: String] = [:]
 
-    /// - Parameter arguments: the build's own values for `ARG`.
+    /// - Parameter arguments: the build arguments, which override the defaults of `ARG`.
     package init(_ bytes: [UInt8], arguments: [String: String]) {
         var instruction = [String]()
         var first = 1
@@ -38,9 +38,9 @@ package struct Dockerfile {
         }
     }
 
-    /// The image whose health check a stage inherits; nil where the Dockerfile sets that itself.
+    /// Returns the image whose health check a stage inherits, or nil if the Dockerfile sets its own.
     ///
-    /// - Parameter target: empty for the last stage.
+    /// - Parameter target: the stage's name, or empty for the last stage.
     package func healthSource(of target: String) -> String? {
         let stage = target.isEmpty ? stages.last : stages.first { $0.name == target.lowercased() }
         return stage.flatMap { $0.setsHealth ? nil : $0.base }
@@ -78,7 +78,7 @@ package struct Dockerfile {
         }
     }
 
-    /// `$NAME`, `${NAME}` and `${NAME:-usual}`. No image's name is as long as the limit.
+    /// Substitutes `$NAME`, `${NAME}` and `${NAME:-default}`. Stops at 1,024 bytes, which is longer than any image name.
     private func expanded(_ text: String) -> String {
         var done = ""
         var rest = text[...]

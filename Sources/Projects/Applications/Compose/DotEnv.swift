@@ -1,4 +1,4 @@
-// `.env` and the files of `env_file`, as docker compose reads them.
+// Parses `.env` and `env_file` files as docker compose does.
 
 import Primitives
 import Workloads
@@ -6,15 +6,17 @@ import Workloads
 package enum DotEnv {
     package struct Variable: Hashable, Sendable {
         package let name: String
-        /// Nil where the line has a name alone, which takes the value from the reader's environment.
+        /// The value, or nil if the line has only a name, in which case the value comes from the environment.
         package let value: String?
     }
 
+    /// Parses the variables in `text`.
+    ///
     /// - Parameters:
-    ///   - isRaw: whether quotes and `$` are plain letters.
-    ///   - outer: variables that the file's may name, and that override its own.
-    ///   - earlier: variables of the files before it, which its own override.
-    ///   - missed: told of each variable that a value names and nobody has set.
+    ///   - isRaw: whether quotes and `$` are ordinary characters.
+    ///   - outer: looks up the variables that values may refer to. These take precedence over the file's own.
+    ///   - earlier: the variables of previous files, which this file's variables override.
+    ///   - missed: called for each referenced variable that isn't set.
     package static func read(
         _ text: String, isRaw: Bool = false, outer: @escaping (String) -> String?,
         earlier: [String: String] = [:],
@@ -56,7 +58,7 @@ package enum DotEnv {
         return found
     }
 
-    /// A line that is read as exactly this value.
+    /// Returns a `NAME="value"` line, escaped so that it parses to exactly `value`.
     package static func line(_ name: String, _ value: String) -> String {
         let escaped: [UInt8] = value.utf8.flatMap {
             "\\\"$".utf8.contains($0) ? [UInt8(ascii: "\\"), $0] : [$0]
@@ -84,7 +86,7 @@ package enum DotEnv {
             while let byte = next, letters.utf8.contains(byte) { advance() }
         }
 
-        /// The rest of the line as it stands. The scanner goes on behind its end.
+        /// Returns the rest of the line verbatim, and advances to the next line.
         mutating func restOfLine() -> ArraySlice<UInt8> {
             let start = position
             while let byte = next, byte != UInt8(ascii: "\n") { position += 1 }
@@ -98,7 +100,7 @@ package enum DotEnv {
             return String(decoding: bytes[..<end], as: UTF8.self)
         }
 
-        /// The next variable's name; nil at the end.
+        /// Reads the next variable's name. Returns nil at the end of the input.
         mutating func name(isRaw: Bool) throws(FileNote) -> (name: String, hasValue: Bool)? {
             while true {
                 skip(" \t\r\n")
@@ -132,7 +134,7 @@ package enum DotEnv {
             return (name, hasValue)
         }
 
-        /// The text behind the name, up to the line's end or the closing quote. Another variable may follow a quote.
+        /// Reads the value after a name, up to the end of the line or the closing quote. Another variable may follow a closing quote.
         mutating func value() throws(FileNote) -> (text: String, isLiteral: Bool) {
             let start = position
             skip(" \t")
@@ -140,7 +142,7 @@ package enum DotEnv {
                 let isComment = position > start && next == UInt8(ascii: "#")
                 let text = restOfLine()
                 guard !isComment else { return ("", true) }
-                // A comment needs a space before it.
+                // A `#` starts a comment only if a space precedes it.
                 let end = text.indices.dropLast().first {
                     text[$0] == UInt8(ascii: " ") && text[$0 + 1] == UInt8(ascii: "#")
                 }
@@ -167,11 +169,11 @@ package enum DotEnv {
             return (String(decoding: text, as: UTF8.self), isLiteral)
         }
 
-        /// The meaning of a byte behind a backslash in double quotes.
+        /// Returns the bytes for the escape sequence that consists of a backslash and `byte`, inside double quotes.
         private mutating func unescaped(_ byte: UInt8) -> [UInt8] {
             if let index = Array("abtnvfr".utf8).firstIndex(of: byte) { return [7 + UInt8(index)] }
             switch byte {
-            // Stays one letter once variables are replaced.
+            // Double the `$`, so that variable substitution yields a single literal `$`.
             case UInt8(ascii: "$"): return Array("$$".utf8)
             case UInt8(ascii: "\\"): return [byte]
             case UInt8(ascii: "0"):
@@ -188,7 +190,7 @@ package enum DotEnv {
 }
 
 extension [String] {
-    /// Of variables (`NAME=value`), the last one of each name. A name alone takes its variable away.
+    /// The last `NAME=value` entry for each name. A bare `NAME` entry unsets the variable.
     var lastOfEachName: [String] {
         var seen: Set<Substring> = []
         let equals = UInt8(ascii: "=")

@@ -1,14 +1,14 @@
-// `${NAME:-default}` in compose files.
+// Substitutes variables such as `${NAME:-default}` in compose files.
 
 import Primitives
 import Workloads
 
 struct Interpolation {
-    /// Nil for a variable that isn't set.
+    /// Returns a variable's value, or nil if it isn't set.
     let value: (String) -> String?
-    /// Called for each variable that is wanted, isn't set, and has no default.
+    /// Called for each referenced variable that isn't set and has no default.
     let missed: (String) -> Void
-    /// Whether a malformed `${…}` stays as it is. Any other `$` that begins no variable always does.
+    /// Whether a malformed `${…}` is left as it is instead of causing an error. Any other `$` that starts no variable is always left.
     var isLenient = false
 
     func expand(_ text: String) throws(ConfigurationError) -> String {
@@ -33,7 +33,7 @@ struct Interpolation {
                 out.append(UInt8(ascii: "$"))
                 rest = rest.dropFirst()
             case UInt8(ascii: "{"):
-                // These two checks keep the rest of a malformed text from being searched again and again.
+                // The first two checks avoid repeatedly scanning the rest of a malformed string.
                 if Interpolation.beginsVariable(rest), let lastBrace, lastBrace > rest.startIndex,
                     let end = Interpolation.end(of: rest),
                     let value = try braced(rest[(rest.startIndex + 1)..<end], depth)
@@ -67,7 +67,7 @@ struct Interpolation {
         out.append(UInt8(ascii: "$"))
     }
 
-    /// Whether a name follows the brace that stands first, and then the closing one or an operator.
+    /// Returns whether the opening brace at the start of `bytes` is followed by a name, and then by `}` or an operator.
     private static func beginsVariable(_ bytes: ArraySlice<UInt8>) -> Bool {
         let name = name(bytes.dropFirst())
         let rest = bytes.dropFirst(1 + name.count)
@@ -75,8 +75,8 @@ struct Interpolation {
             && ["}", "-", "+", "?", ":-", ":+", ":?"].contains { rest.starts(with: $0.utf8) }
     }
 
-    /// The brace that closes the first one, as docker compose finds it: all braces count, but for one directly behind an
-    /// opening one. Where they don't come out even, it is the last one of the line.
+    /// Returns the index of the matching closing brace, as docker compose finds it: all braces are counted, except one directly
+    /// after an opening brace. If they are unbalanced, returns the line's last closing brace.
     private static func end(of bytes: ArraySlice<UInt8>) -> Int? {
         var depth = 0
         var last: Int?
@@ -98,8 +98,8 @@ struct Interpolation {
         return last
     }
 
-    /// Expands the text between the braces: `NAME`, and one of `:-`, `-`, `:?`, `?`, `:+` and `+` with a text. Nil for anything
-    /// else.
+    /// Expands the text between the braces: `NAME`, optionally followed by `:-`, `-`, `:?`, `?`, `:+` or `+` and an operand.
+    /// Returns nil for anything else.
     private func braced(_ bytes: ArraySlice<UInt8>, _ depth: Int) throws(ConfigurationError) -> [UInt8]? {
         let name = Interpolation.name(bytes)
         var rest = bytes.dropFirst(name.count)

@@ -1,18 +1,18 @@
-// Finds mesh's own settings where nothing reads them. Compose passes over every key that begins with `x-`, so a misplaced or
-// misspelt `x-mesh` would otherwise be without effect, and without a word.
+// Finds `x-mesh` settings in locations where mesh doesn't read them. Compose ignores every key that begins with `x-`, so a
+// misplaced or misspelled `x-mesh` would otherwise silently have no effect.
 
 import Workloads
 
 struct MisplacedSettings {
     private static let name = "x-mesh"
-    /// Keys that other tools' extensions are unlikely to have.
+    /// The `x-mesh` keys that other tools' extensions are unlikely to use, and that therefore suggest a misspelled `x-mesh`.
     private static let ownKeys = [
         "copies", "backup", "takeover", "egress", "accepts", "calls", "exclusive", "site",
     ]
 
     private(set) var findings: [ComposeFinding] = []
-    /// The locations of the settings that services use, by `place(of:)`. An anchor's settings are used by the services that refer
-    /// to it.
+    /// The source locations, from `place(of:)`, of the settings that services use. This includes the settings of a YAML anchor
+    /// that a service refers to.
     private let used: Set<String>
 
     init(_ project: ComposeProject) {
@@ -31,7 +31,7 @@ struct MisplacedSettings {
 
     private mutating func visit(_ entry: ComposeValue.Entry, below path: [String]) {
         if MisplacedSettings.isMeant(entry) { return judge(entry, below: path) }
-        // An extension at the top is a template, which counts where it is used.
+        // Skip top-level `x-` extensions, which are templates that are checked where they are used.
         guard !(path.isEmpty && entry.key.hasPrefix("x-")), entry.key != "environment" else { return }
         let labels = entry.key == "labels" ? try? entry.value.pairs() : nil
         for inner in labels ?? entry.value.items.flatMap(\.entries) {
@@ -50,7 +50,8 @@ struct MisplacedSettings {
         return distance <= 1 || hasOwnKey && (distance == 2 || key.hasPrefix(name))
     }
 
-    /// A warning isn't enough for a misspelt protection key, because the data would have no copy or backup.
+    /// Reports an error if `entry` is a misspelling of one of `keys`. A warning isn't enough, because the data would have no copy
+    /// or backup.
     private mutating func refuseIfMisspelt(
         _ entry: ComposeValue.Entry, among keys: [String], below path: [String]
     ) -> Bool {
@@ -65,7 +66,8 @@ struct MisplacedSettings {
         return true
     }
 
-    /// Also recognizes the singular `copy`, and `{copies:2}`, which YAML reads as a single key.
+    /// Returns the key that `key` probably misspells. Also recognizes the singular `copy`, and `{copies:2}`, which YAML reads as
+    /// a single key.
     private static func nearest(to key: String, among keys: [String]) -> String? {
         let word: String = key.prefix { $0 != ":" && $0 != "=" }.lowercased()
         return SpellingSuggestion.nearest(to: word == "copy" ? "copies" : word, among: keys)
@@ -73,7 +75,7 @@ struct MisplacedSettings {
 
     private mutating func judge(_ entry: ComposeValue.Entry, below path: [String]) {
         let name = MisplacedSettings.name
-        // The top of a file has the defaults for data, and a volume those for its users.
+        // Data protection defaults are valid in `x-mesh` at the top level, and on a volume for the services that mount it.
         let defaults: [String] =
             entry.key != name
             ? []

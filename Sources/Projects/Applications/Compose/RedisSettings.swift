@@ -1,11 +1,11 @@
-// The names of the settings that a service gives to Redis, Valkey, KeyDB or Dragonfly. Values are never kept.
+// The names of the settings that a service passes to Redis, Valkey, KeyDB or Dragonfly. Their values are never stored.
 
 struct RedisSettings {
-    /// Settings that restrict clients, and config files that might, since they can't be read.
+    /// The settings that restrict client access, and the config files that can't be read and so might.
     private(set) var access: [String] = []
     private(set) var others: [String] = []
 
-    /// These count wherever they occur, also in a script that writes a config.
+    /// The password-related settings, which are detected wherever they occur, even in a script that writes a config file.
     private static let passwords: Set<String> = ["requirepass", "aclfile", "rename-command"]
     private static let restrictions: Set<String> = passwords.union([
         "user", "include", "tls-port", "tls-cert-file", "tls",
@@ -14,9 +14,9 @@ struct RedisSettings {
     private static let variablePrefixes: [String] = ["REDIS_", "VALKEY_", "KEYDB_", "DFLY_"]
 
     /// - Parameters:
-    ///   - words: the entry point and the command.
+    ///   - words: the service's entrypoint and command.
     ///   - targets: the service's mount points.
-    ///   - read: the text of a mounted file.
+    ///   - read: returns the text of a mounted file.
     init(words: [String], variables: [String], targets: [String], read: (String) -> String?) {
         var arguments: [String] = words
         for variable in variables {
@@ -33,7 +33,7 @@ struct RedisSettings {
         }
         let tokens: [String] = arguments.flatMap(RedisSettings.tokens)
         add(arguments: tokens)
-        // Bitnami's images read these files by themselves.
+        // Include the config files that Bitnami's images read automatically from `mounted-etc`.
         let mounted: [String] = targets.flatMap { target in
             target.hasSuffix("/mounted-etc")
                 ? [target + "/redis.conf", target + "/overrides.conf"] : [target]
@@ -63,7 +63,7 @@ struct RedisSettings {
 
     private static func isConfig(_ path: String) -> Bool { path.hasSuffix(".conf") || path.hasSuffix(".acl") }
 
-    /// A word may be a whole line for a shell.
+    /// Splits `text` at whitespace and punctuation, because a single argument may be a whole shell command line.
     private static func tokens(_ text: String) -> [String] {
         text.split { $0.isWhitespace || "\"'=,;[]".contains($0) }.map(String.init)
     }

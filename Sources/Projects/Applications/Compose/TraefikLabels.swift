@@ -1,21 +1,22 @@
-// The commonest labels of Traefik, as a Caddyfile that does the same by names of the mesh.
+// Translates the most common Traefik labels into an equivalent Caddyfile that proxies to services by their mesh names.
 
 import Identity
 import Workloads
 
 struct TraefikLabels {
-    /// A router, with the service that it leads to.
+    /// A Traefik router, with the service that it forwards to.
     struct Route: Hashable {
         var hosts: [String]
         var path: String?
-        /// Whether the path is taken away before the service sees it.
+        /// Whether the path prefix is stripped before the request is forwarded.
         var isStripped = false
-        /// `web:8080`
+        /// The upstream's name and port, such as `web:8080`.
         var target: String
-        /// Middlewares or annotations that may keep clients out, and that have no equivalent here.
+        /// The middlewares or annotations that may restrict access, and that have no equivalent in the generated Caddyfile.
         var guards: [String] = []
 
-        /// Whether each text is one word of a Caddyfile, where blanks, breaks and braces begin something else.
+        /// Whether the hosts, path and target are each a single Caddyfile token, without whitespace, braces or other special
+        /// characters.
         fileprivate var isPlain: Bool {
             (hosts + [path ?? "", target]).allSatisfy { text in
                 text.unicodeScalars.allSatisfy {
@@ -35,7 +36,7 @@ struct TraefikLabels {
         if !more.allSatisfy(\.isPlain) { isPartial = true }
     }
 
-    /// A block for each host; longer paths come first, as Traefik has it.
+    /// The Caddyfile, with one block per host name. Longer paths come first, as in Traefik.
     var caddyfile: String {
         var hosts: [String] = []
         for host in routes.flatMap(\.hosts) where !hosts.contains(host) { hosts.append(host) }
@@ -59,9 +60,9 @@ struct TraefikLabels {
         return note + blocks.joined()
     }
 
-    // MARK: Reading
+    // MARK: Parsing labels
 
-    /// Kinds of middleware that let every client through.
+    /// The kinds of middleware that don't restrict access.
     private static let openKinds: Set<Substring> = [
         "stripprefix", "stripprefixregex", "addprefix", "replacepath", "replacepathregex", "redirectscheme",
         "redirectregex", "headers", "compress", "retry", "buffering", "errors", "contenttype",
@@ -69,7 +70,7 @@ struct TraefikLabels {
         "ratelimit", "inflightreq",
     ]
 
-    /// The middlewares that the labels of any service define as one of these kinds, in lower case.
+    /// Returns the lowercased names of the middlewares that the services' labels define and that don't restrict access.
     static func openMiddlewares(of services: [ComposeValue.Entry]) -> Set<String> {
         let keys = services.flatMap { (try? $0.value["labels"]?.pairs()) ?? [] }.map { $0.key.lowercased() }
         let definitions = keys.map { $0.split(separator: ".") }.filter {
@@ -79,9 +80,9 @@ struct TraefikLabels {
         return Set(definitions.map { String($0[3]) }).subtracting(guarding.map { String($0[3]) })
     }
 
-    /// The routes of one service's labels.
+    /// Returns the routes that one service's labels define.
     ///
-    /// - Parameter open: see `openMiddlewares`. Any other middleware counts as a guard.
+    /// - Parameter open: the result of `openMiddlewares`. Any other middleware is assumed to restrict access.
     static func read(
         _ labels: [(key: String, value: String)], service: String, ports: [String], open: Set<String>
     ) -> [Route] {
@@ -115,7 +116,8 @@ struct TraefikLabels {
                 isStripped: path.map(stripped.contains) ?? false,
                 target: "\(service):\(port)", guards: guards)
         }
-        // A router for plain HTTP often only redirects to the one with the guard.
+        // Apply a protected router's restrictions to other routers for the same host and path, because a plain HTTP router often
+        // only redirects to it.
         let guarded = routes.filter { !$0.guards.isEmpty }
         return routes.map { route in
             var route = route
@@ -127,7 +129,7 @@ struct TraefikLabels {
         }
     }
 
-    /// The texts of ``Host(`a`, `b`)``.
+    /// Returns the arguments of each call to `function` in a Traefik rule, such as `a` and `b` for ``Host(`a`, `b`)``.
     private static func arguments(of function: String, in rule: String) -> [String] {
         var found: [String] = []
         var rest = rule[...]

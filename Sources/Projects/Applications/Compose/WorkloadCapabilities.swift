@@ -1,9 +1,9 @@
-// Capabilities, which compose files and manifests add and drop alike.
+// Reads the Linux capabilities that compose files and Kubernetes manifests add or drop.
 
 import Workloads
 
 extension WorkloadConfiguration {
-    /// - Parameter isTaken: whether the program is to be without them.
+    /// - Parameter isTaken: whether the capabilities are dropped instead of added.
     mutating func readCapabilities(_ value: ComposeValue, isTaken: Bool) throws(FileNote) {
         for item in value.items {
             let text = try item.string("capabilities")

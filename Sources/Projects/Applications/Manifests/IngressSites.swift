@@ -1,13 +1,13 @@
-// The rules of an Ingress, as sites of the workloads behind its Services.
+// Converts the rules of each Kubernetes Ingress to sites of the workloads behind its Services.
 
 import Identity
 import Workloads
 
 struct IngressSites {
-    /// Annotations with this prefix are keys of `site:`.
+    /// The prefix of the annotations that set keys of `site:`.
     private static let prefix = "mesh/site-"
     private static let networks = ["whitelist-source-range", "allowlist-source-range"]
-    /// Parts of the annotations by which other controllers keep outside clients out.
+    /// Substrings of the annotations with which other Ingress controllers restrict access.
     private static let guards = [
         "auth", "middlewares", "snippet", "plugins", "password", "denylist", "deny-list", "blacklist",
         "blocklist",
@@ -34,7 +34,8 @@ struct IngressSites {
         }
     }
 
-    /// A rule that can't be served is left out, and the workloads run all the same. One with a guard is closed instead.
+    /// Adds a site for one Ingress rule. A rule that can't be served is skipped, and the workloads still run. If the Ingress
+    /// restricts access, such a rule returns 403 instead.
     private mutating func add(
         _ backend: ComposeValue, host: String?, path: ComposeValue?, of ingress: ManifestObject
     ) {
@@ -66,11 +67,11 @@ struct IngressSites {
         }
     }
 
-    /// Whether its annotations may keep some clients out.
+    /// Returns whether the Ingress has annotations that may restrict access.
     static func isGuarded(_ ingress: ManifestObject) -> Bool {
         (ingress.value["metadata"]?["annotations"]?.entries ?? []).contains { entry in
             guard entry.key.hasPrefix(prefix) else { return isGuard(entry.key) }
-            // A misspelt key may be a guard.
+            // Treat any key that isn't known to be harmless as a restriction, because it may be a misspelled access control key.
             return ![
                 "path", "exact", "strip", "keep-alive", "http", "https", "authority", "email", "dns",
                 "resolver",
@@ -81,12 +82,12 @@ struct IngressSites {
 
     private static func isGuard(_ annotation: String) -> Bool {
         let name = annotation.split(separator: "/").last ?? ""
-        // A misspelt annotation for mesh may be a guard, too.
+        // Also match misspelled mesh annotations, which may have been meant to restrict access.
         return guards.contains { name.firstRange(of: $0) != nil }
             || ["mesh/", "x-mesh"].contains(where: annotation.lowercased().hasPrefix)
     }
 
-    /// - Returns: false where no name or no workload can have the closed site.
+    /// Adds a site that denies all requests for the rule. Returns false if the rule has no valid name, or no workload can own the site.
     private mutating func close(
         _ backend: ComposeValue, host: String?, path: ComposeValue?, of ingress: ManifestObject
     ) -> Bool {
@@ -105,7 +106,7 @@ struct IngressSites {
         return true
     }
 
-    /// The leading parts of a path that are no regular expression: `/admin` of `/admin(/|$)(.*)` and of `/admin/v[12]`.
+    /// Returns the leading path segments that contain no regular expression: `/admin` for both `/admin(/|$)(.*)` and `/admin/v[12]`.
     private static func stem(of path: String) -> String {
         let plain = path.firstRange(of: "(/|$)").map { path[..<$0.lowerBound] } ?? path[...]
         let parts = plain.drop { $0 == "^" }.split(separator: "/").prefix { part in
@@ -158,7 +159,8 @@ struct IngressSites {
         return fields
     }
 
-    /// Empty where the files have no such Secret, as when cert-manager would write it.
+    /// Returns the certificate and key in a TLS Secret. Empty if the files don't define the Secret, as when cert-manager would
+    /// create it.
     private func secret(_ name: String?, in namespace: String) throws(FileNote) -> [String: String] {
         guard let object = name.flatMap({ objects.find(.secret, $0, in: namespace) }) else { return [:] }
         var contents: [String: String] = [:]

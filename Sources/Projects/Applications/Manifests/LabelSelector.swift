@@ -17,7 +17,7 @@ struct LabelSelector: Hashable {
     /// All requirements must hold; without any, every object matches.
     var requirements: [Requirement] = []
 
-    /// `{matchLabels: {app: web}, matchExpressions: […]}`
+    /// Parses a selector such as `{matchLabels: {app: web}, matchExpressions: […]}`.
     init(_ value: ComposeValue) throws(FileNote) {
         self.init(plain: value["matchLabels"])
         for item in value["matchExpressions"]?.items ?? [] {
@@ -37,7 +37,7 @@ struct LabelSelector: Hashable {
         }
     }
 
-    /// `{app: web}`
+    /// Parses a plain label map such as `{app: web}`.
     init(plain value: ComposeValue?) {
         requirements = (value?.entries ?? []).map {
             Requirement(label: $0.key, way: .isOneOf, values: [$0.value.text ?? ""])
@@ -58,7 +58,7 @@ struct LabelSelector: Hashable {
         }
     }
 
-    /// For messages.
+    /// A description of the selector for use in messages.
     var wording: String {
         requirements.map { requirement in
             switch requirement.way {

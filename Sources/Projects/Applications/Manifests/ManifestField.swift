@@ -1,15 +1,16 @@
-// How mesh handles each field of a Kubernetes manifest. The table of these drives the reader, `mesh plan` and docs/reference/kubernetes-keys.md.
+// Describes how mesh handles one field of a Kubernetes manifest. The table of all fields drives the parser, `mesh plan` and
+// docs/reference/kubernetes-keys.md.
 
 import Workloads
 
 package struct ManifestField: Sendable {
     /// The content allowed below a field.
     package indirect enum Content: Sendable {
-        /// Nothing that has a row of its own.
+        /// A value without nested fields that the table describes.
         case value
-        /// These fields, in a mapping or in each mapping of a list.
+        /// A mapping with these fields, or a list of such mappings.
         case fields([ManifestField])
-        /// Like `fields`, but the field's own reader handles them.
+        /// Like `fields`, but the nested fields are processed by this field's own `read` function.
         case own([ManifestField])
 
         var below: [ManifestField] {
@@ -23,7 +24,7 @@ package struct ManifestField: Sendable {
     package typealias Reader = @Sendable (inout PodReader, ComposeValue) throws(FileNote) -> Void
 
     package let name: String
-    /// How the field is handled, unless its value says otherwise.
+    /// How mesh handles the field by default. A specific value may be handled differently.
     package let fate: ComposeKey.Fate
     /// How the field is implemented, if that needs explaining.
     package let explanation: String
@@ -42,18 +43,18 @@ package struct ManifestField: Sendable {
         self.read = read
     }
 
-    /// Fields that share a fate.
+    /// Returns a field for each of `names`, all handled in the same way.
     static func all(_ names: String..., fate: ComposeKey.Fate = .asWritten) -> [ManifestField] {
         names.map { ManifestField($0, fate) }
     }
 }
 
-// MARK: - Fields that aren't there
+// MARK: - Unknown fields
 
 extension ManifestField {
-    /// The verdict on a field that has no row.
+    /// Returns the error for a field that isn't in the table, with a suggested fix.
     ///
-    /// - Parameter whole: all fields of the object, to find where it belongs.
+    /// - Parameter whole: all fields of the object, searched to suggest where the field belongs.
     static func unknown(
         _ entry: ComposeValue.Entry, among fields: [ManifestField], of whole: [ManifestField]
     ) -> ComposeKey.Fate {
@@ -67,7 +68,8 @@ extension ManifestField {
         return .refused(what, fix: "remove it, or correct apiVersion if another version has it")
     }
 
-    /// `spec.template.spec`, for `containers`; nil where no field is called so, or several are.
+    /// Returns the shortest path under which a nested field `name` is valid, such as `spec.template.spec` for `containers`, or
+    /// nil if there is none.
     private static func place(of name: String, in fields: [ManifestField]) -> String? {
         var locations: [String] = []
         func search(_ fields: [ManifestField], _ path: String) {
@@ -82,12 +84,12 @@ extension ManifestField {
     }
 }
 
-// MARK: - For the documentation
+// MARK: - Generating the documentation
 
 extension ManifestField {
     /// A row of docs/reference/kubernetes-keys.md.
     package struct Line: Sendable {
-        /// `containers.ports.hostPort`
+        /// The field's path, such as `containers.ports.hostPort`.
         package let path: String
         package let field: ManifestField
     }

@@ -1,5 +1,5 @@
-// HorizontalPodAutoscalers and PodDisruptionBudgets: autoscaling, and how many instances stay ready while others are changed or
-// moved.
+// Applies HorizontalPodAutoscalers and PodDisruptionBudgets, which set autoscaling and how many instances stay ready while others
+// are updated or moved.
 
 import Primitives
 import Workloads
@@ -138,7 +138,7 @@ struct ManifestInstances {
 
     private static func aim(_ measure: ComposeValue, _ name: String) throws(FileNote) -> InstanceRange.Amount
     {
-        // Earlier API versions have these fields without `target`.
+        // Also accept the fields of earlier API versions, which aren't nested under `target`.
         if let share = measure["target"]?["averageUtilization"] ?? measure["targetAverageUtilization"] {
             return .share(try self.share(share, "averageUtilization"))
         }
@@ -184,7 +184,7 @@ struct ManifestInstances {
         range.downAfter = try timeout("scaleDown", range.downAfter)
     }
 
-    // MARK: Staying ready
+    // MARK: Disruption budgets
 
     private mutating func spare(
         _ workloads: inout [ComposeWorkload], by object: ManifestObject

@@ -1,4 +1,4 @@
-// The kinds of Kubernetes' objects that are read, their versions, and what is said of all others.
+// The kinds of Kubernetes objects that mesh reads, their API versions, and the handling of all other kinds.
 
 import Workloads
 
@@ -22,7 +22,7 @@ package enum ManifestKind: String, Sendable, CaseIterable {
     case podDisruptionBudget = "PodDisruptionBudget"
     case horizontalPodAutoscaler = "HorizontalPodAutoscaler"
 
-    /// Whether programs are run by it.
+    /// Whether objects of this kind run Pods.
     package var isWorkload: Bool {
         switch self {
         case .pod, .deployment, .replicaSet, .replicationController, .statefulSet, .daemonSet, .job, .cronJob:
@@ -44,7 +44,7 @@ package enum ManifestKind: String, Sendable, CaseIterable {
         return versions.contains(version) ? .earlier(current: versions[0]) : .unknown(current: versions[0])
     }
 
-    /// The newest one first.
+    /// The supported API versions, newest first.
     package var versions: [String] {
         switch self {
         case .pod, .replicationController, .service, .configMap, .secret, .persistentVolumeClaim,
@@ -64,9 +64,9 @@ package enum ManifestKind: String, Sendable, CaseIterable {
         }
     }
 
-    // MARK: Others
+    // MARK: Unsupported kinds
 
-    /// Kinds that matter only to a cluster.
+    /// The kinds that matter only to a Kubernetes cluster, and have no effect in mesh.
     package static let idle: [String] = [
         "ClusterRole", "ClusterRoleBinding", "Role", "RoleBinding", "StorageClass", "PriorityClass",
         "RuntimeClass",
@@ -75,10 +75,10 @@ package enum ManifestKind: String, Sendable, CaseIterable {
         "ValidatingWebhookConfiguration", "MutatingWebhookConfiguration", "APIService", "CSIDriver",
     ]
 
-    /// Kinds of widespread operators, without which the programs run all the same.
+    /// The monitoring kinds of common operators, which the programs don't need in order to run.
     package static let watching: [String] = ["ServiceMonitor", "PodMonitor", "PrometheusRule", "Probe"]
 
-    /// How an object of any other kind is handled.
+    /// Returns how mesh handles an object whose kind isn't a `ManifestKind`.
     static func fate(of kind: String, _ version: String) -> ComposeKey.Fate {
         let isOwn = !version.contains(".") || version.contains(".k8s.io/")
         if isOwn, idle.contains(kind) { return .withoutEffect(.notes) }

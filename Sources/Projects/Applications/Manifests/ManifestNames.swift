@@ -1,4 +1,4 @@
-// Services: the names and ports by which callers reach workloads, inside the mesh and from outside.
+// Translates Kubernetes Services into the names and ports by which callers inside and outside the mesh reach workloads.
 
 import Identity
 import Workloads
@@ -8,15 +8,15 @@ struct ManifestNames {
     struct Callee {
         var object: ManifestObject
         var member: PolicyMember
-        /// `web-0`, where instances have names of their own, or a Pod's hostname.
+        /// The Pod's own DNS name: a per-instance name such as `web-0`, or its `hostname`.
         var hostName: String?
         /// The name of the Service under which the host name resolves.
         var subdomain: String?
-        /// The program's port for each one that a Service has.
+        /// Maps each port that a Service exposes to the program's target port.
         var dialled: [ServicePort: UInt16] = [:]
     }
 
-    /// A Service with the workloads that it leads to.
+    /// A Service and the workloads that it routes to.
     struct Route {
         var service: ManifestObject
         var callees: [Callee]
@@ -36,7 +36,7 @@ struct ManifestNames {
             if service.spec?["type"]?.text == "ExternalName" { continue }
             attempt(service) { (names) throws(FileNote) in try names.add(service) }
         }
-        // Ports that one Service leads elsewhere concern all others.
+        // Refresh each route's copies of its callees, because port mappings added by one Service also affect the other Services.
         for index in routes.indices {
             routes[index].callees = routes[index].callees.compactMap { callee in
                 self.callees.first { $0.member.name == callee.member.name }
@@ -44,7 +44,7 @@ struct ManifestNames {
         }
     }
 
-    /// `REDIS_MASTER`, for `redis-master`.
+    /// Converts a name to environment variable style, so that `redis-master` becomes `REDIS_MASTER`.
     static func variable(_ name: String) -> String {
         String(name.uppercased().map { $0.isLetter || $0.isNumber ? $0 : "_" })
     }
@@ -109,8 +109,8 @@ struct ManifestNames {
         routes.append(Route(service: service, callees: led))
     }
 
-    /// A workload has one address, and there a port leads to one of the program's. So a Service that leads it to another one
-    /// gets a workload of its own, which passes connections on. Policies take it for its callee.
+    /// Creates a forwarding workload for a Service whose port mapping conflicts with another Service's. A workload has one
+    /// address, on which each port maps to a single target. Network policies treat the forwarder as the workload behind it.
     private mutating func relay(
         _ ports: [(port: ServicePort, own: UInt16)], to index: Int, _ service: ManifestObject, isOnly: Bool
     ) throws(FileNote) -> Callee {
@@ -145,7 +145,7 @@ struct ManifestNames {
         return relay
     }
 
-    /// The program's own port: by number, by its name among the container's ports, or the Service's.
+    /// Resolves `targetPort`, which is a number or the name of a container port, and defaults to the Service's port.
     private static func target(
         _ value: ComposeValue?, _ port: ServicePort, _ member: PolicyMember
     ) throws(FileNote) -> UInt16 {
@@ -161,16 +161,16 @@ struct ManifestNames {
                 ?? "add {name: \(text), containerPort: …} to its container")
     }
 
-    // MARK: Names
+    // MARK: DNS names
 
-    /// The names by which a workload of this namespace calls others.
+    /// Returns the DNS names by which workloads in `namespace` reach the Services.
     func known(in namespace: String) -> [KnownName] {
         var names: [KnownName] = []
         func add(_ name: String, of service: ManifestObject, _ target: KnownName.Target) {
             let whole = "\(name).\(service.namespace)"
             let own = service.namespace == namespace ? [name] : []
             for text in own + [whole, "\(whole).svc", "\(whole).svc.cluster.local"] {
-                // The workload has that name anyway.
+                // Skip the alias if it is already the workload's own name.
                 if case .workload(let workload) = target, workload.name == text,
                     workload.namespace == namespace
                 {
@@ -184,7 +184,8 @@ struct ManifestNames {
             for callee in route.callees {
                 add(route.service.name, of: route.service, .workload(callee.member.name))
             }
-            // By these names a sidecar knows that the Service's own has all their addresses.
+            // Give each workload of a headless Service its own name, from which a sidecar knows that the Service's name resolves
+            // to all of them.
             let isGroup = route.service.spec?["clusterIP"]?.text == "None" && route.callees.count > 1
             for callee in route.callees {
                 let own = callee.subdomain == route.service.name ? callee.hostName : nil
@@ -210,7 +211,7 @@ struct ManifestNames {
         return names
     }
 
-    /// The answers to SRV queries such as `_http._tcp.web`: a Service's named ports.
+    /// Returns the SRV records for a Service's named ports, such as `_http._tcp.web`.
     private static func services(_ route: Route, in namespace: String) -> [KnownName] {
         let service = route.service
         let whole = "\(service.name).\(service.namespace).svc.cluster.local"
@@ -235,7 +236,7 @@ struct ManifestNames {
         return names
     }
 
-    /// The headless Services that lead to the workload, whose names list its instances.
+    /// Returns the names of the headless Services that select the workload. These names resolve to its individual instances.
     func headlessNames(of name: WorkloadName) -> [String] {
         routes.filter { route in
             route.service.spec?["clusterIP"]?.text == "None"
@@ -243,7 +244,8 @@ struct ManifestNames {
         }.map { $0.service.name.lowercased() }
     }
 
-    /// Whether a Service wants its workloads to be found before they are ready, as those do that look for each other first.
+    /// Returns whether a Service sets `publishNotReadyAddresses` for the workload, as needed by programs that discover their
+    /// peers before they are ready.
     func findsUnready(_ name: WorkloadName) -> Bool {
         routes.contains { route in
             route.service.spec?["publishNotReadyAddresses"]?.text?.lowercased() == "true"
@@ -251,9 +253,9 @@ struct ManifestNames {
         }
     }
 
-    // MARK: The world outside
+    // MARK: Published ports
 
-    /// Ports of the host, by the workload that they lead to.
+    /// Returns the host ports that NodePort and LoadBalancer Services publish, keyed by target workload.
     mutating func publications(
         _ policies: NetworkPolicies, _ freePort: ManifestPlan.FreePort
     ) -> [WorkloadName: [Publication]] {
@@ -311,7 +313,7 @@ struct ManifestNames {
             }
             open.from = clients
         }
-        // A load balancer's port is the Service's own.
+        // A LoadBalancer is published on the Service's own port.
         guard service.spec?["type"]?.text == "NodePort" else { return open }
         if let wanted = port["nodePort"], !wanted.isNull, wanted.text != "0" {
             open.port = ServicePort(try wanted.port("nodePort"), number.protocol)
@@ -327,7 +329,7 @@ struct ManifestNames {
         return open
     }
 
-    /// The clients that both the policies and the Service allow; nil for all.
+    /// Returns the client networks that both the policies and the Service allow, or nil if all clients are allowed.
     private static func clients(
         _ allowed: [IPNetwork]?, _ service: ManifestObject
     ) throws(FileNote) -> [IPNetwork]? {
@@ -342,7 +344,7 @@ struct ManifestNames {
 }
 
 extension ManifestNames.Callee {
-    /// A port of a Service's becomes another name for one of the program's.
+    /// Maps a Service's `port` to the program's port `own`.
     fileprivate mutating func lead(_ port: ServicePort, to own: UInt16) {
         dialled[port] = own
         if own != port.port {

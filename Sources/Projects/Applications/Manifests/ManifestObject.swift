@@ -1,16 +1,16 @@
-// An object of a manifest: its kind, name and labels, before any conversion.
+// A Kubernetes object as read from a manifest, with its kind, name and labels, before any conversion.
 
 import Primitives
 
 package struct ManifestObject: Sendable {
     package let kind: ManifestKind
     package let name: String
-    /// As the object has it, or the one that holds for the file.
+    /// The object's namespace, or the default namespace for the files if it specifies none.
     package let namespace: String
     let labels: [String: String]
     let value: ComposeValue
 
-    /// `Deployment/web`, as messages call it.
+    /// The kind and name as shown in messages, such as `Deployment/web`.
     package var title: String { "\(kind.rawValue)/\(name)" }
     package var line: Int { value["kind"]?.line ?? value.line }
     var spec: ComposeValue? { value["spec"] }
@@ -18,7 +18,7 @@ package struct ManifestObject: Sendable {
     /// The spec of a Job, or of a CronJob's job template.
     var jobSpec: ComposeValue? { kind == .cronJob ? spec?["jobTemplate"]?["spec"] : spec }
 
-    /// The Pod that it makes: its metadata and spec.
+    /// The object's Pod template, with its metadata and spec. For a Pod, the object itself.
     var pod: ComposeValue? {
         switch kind {
         case .pod: value
@@ -27,10 +27,10 @@ package struct ManifestObject: Sendable {
         }
     }
 
-    /// The labels of its Pods, by which selectors find them.
+    /// The labels of the object's Pods, which selectors match against.
     var podLabels: [String: String] { ManifestObject.texts(pod?["metadata"]?["labels"]) }
 
-    /// A mapping of texts.
+    /// Converts a mapping of scalars to a dictionary of strings.
     static func texts(_ value: ComposeValue?) -> [String: String] {
         Dictionary(
             (value?.entries ?? []).map { ($0.key, $0.value.text ?? "") },
@@ -38,21 +38,21 @@ package struct ManifestObject: Sendable {
     }
 }
 
-/// All objects of the files, and the findings about documents that aren't such objects.
+/// All Kubernetes objects in the files, and the findings about documents that aren't valid, supported objects.
 package struct ManifestObjects: Sendable {
     package private(set) var all: [ManifestObject] = []
     private(set) var findings: [ComposeFinding] = []
     private let namespace: String
 
     /// - Parameters:
-    ///   - documents: of all files, in their order.
-    ///   - namespace: of objects that name none.
+    ///   - documents: the YAML documents of all files, in order.
+    ///   - namespace: the namespace for objects that don't specify one.
     package init(_ documents: [ComposeValue], namespace: String = "default") {
         self.namespace = namespace
         for document in documents where !document.isNull { add(document, depth: 0) }
     }
 
-    /// Whether a document is of Kubernetes.
+    /// Returns whether a YAML document is a Kubernetes manifest.
     package static func isOne(_ value: ComposeValue) -> Bool {
         value["mesh"] == nil && value["apiVersion"] != nil && value["kind"] != nil
     }
@@ -118,8 +118,8 @@ package struct ManifestObjects: Sendable {
         all.append(object)
     }
 
-    /// Sections that hold a value by its name. A list there would be read as empty: a policy would miss its Pods, or mean all of
-    /// them.
+    /// The fields that must be mappings. A list there would be read as empty, so that a policy would select none of its Pods, or
+    /// all Pods.
     private static let mappings: Set<String> = [
         "metadata", "spec", "labels", "matchLabels", "selector", "nodeSelector", "data", "stringData",
         "binaryData",
@@ -150,7 +150,7 @@ package struct ManifestObjects: Sendable {
         findings.append(ComposeFinding(file: value.source.path, line: line, key: key, fate: fate))
     }
 
-    // MARK: Looking up
+    // MARK: Lookup
 
     func find(_ kind: ManifestKind, _ name: String, in namespace: String) -> ManifestObject? {
         all.first { $0.kind == kind && $0.name == name && $0.namespace == namespace }
@@ -160,7 +160,7 @@ package struct ManifestObjects: Sendable {
         all.filter { $0.kind == kind && (namespace == nil || $0.namespace == namespace) }
     }
 
-    /// The labels of a namespace itself.
+    /// Returns the labels of the namespace `name`, including the implicit `kubernetes.io/metadata.name`.
     func labels(ofNamespace name: String) -> [String: String] {
         var labels = all.first { $0.kind == .namespace && $0.name == name }?.labels ?? [:]
         labels["kubernetes.io/metadata.name"] = name
@@ -169,8 +169,8 @@ package struct ManifestObjects: Sendable {
 }
 
 extension Limits {
-    /// The deepest nesting of lists.
+    /// The maximum nesting depth of `List` objects.
     static let manifestListsMaximum = 4
-    /// Instances that each are a workload of their own: of a StatefulSet, or of an indexed Job.
+    /// The maximum number of instances of a StatefulSet or an indexed Job, each of which becomes a separate workload.
     static let manifestOrdinalsMaximum = 100
 }

@@ -6,25 +6,25 @@ import Workloads
 
 package struct ManifestPlan {
     package let objects: ManifestObjects
-    /// The workloads, except those of an object that has a refusal.
+    /// The workloads of all objects that weren't rejected.
     package private(set) var workloads: [ComposeWorkload] = []
-    /// In the order of the files.
+    /// The findings about the objects' fields, sorted by file and line.
     package private(set) var findings: [ComposeFinding] = []
-    /// A Caddyfile that does the same as the rules of an Ingress; empty where there are none.
+    /// A Caddyfile equivalent to the Ingress rules, or empty if there are none.
     package private(set) var caddyfile = ""
 
     /// The files that make up the workloads' volumes.
     package private(set) var files: [ManifestFile] = []
 
-    /// A port of the host for one that the program listens on, which stays the same from then on.
+    /// A function that chooses a free host port in the range for a published port. The choice stays the same from then on.
     package typealias FreePort = (WorkloadName, Publication, ClosedRange<UInt16>) -> UInt16?
 
     private var names: Set<WorkloadName> = []
     private var callees: [ManifestNames.Callee] = []
 
     /// - Parameters:
-    ///   - documents: of all files, in their order.
-    ///   - relay: the program that passes connections on, with its first arguments.
+    ///   - documents: the YAML documents of all files, in order.
+    ///   - relay: the command, with its leading arguments, of the program that forwards connections.
     package init(
         _ documents: [ComposeValue], namespace: String = "default",
         relay: [String] = ["mesh", "state-relay"], freePort: FreePort
@@ -45,7 +45,7 @@ package struct ManifestPlan {
         }.map(\.element)
     }
 
-    // MARK: Objects that run nothing
+    // MARK: Objects other than workloads
 
     private mutating func look(at object: ManifestObject) {
         tell(object, object.kind.fate)
@@ -159,7 +159,7 @@ package struct ManifestPlan {
         files += reader.files.filter { !files.contains($0) }
     }
 
-    /// The object's name with its ordinal, and with its kind if another object has the same name.
+    /// Returns the workload name for an object: its name with its ordinal, plus its kind if another object has the same name.
     private mutating func name(of object: ManifestObject, _ ordinal: Int?) throws(FileNote) -> WorkloadName {
         let suffix = ordinal.map { "-\($0)" } ?? ""
         let label = ProgramName.label(object.name)
@@ -182,14 +182,14 @@ package struct ManifestPlan {
         return name
     }
 
-    // MARK: Whom they call
+    // MARK: Connectivity between workloads
 
     private mutating func join(_ freePort: FreePort, relay: [String]) {
         var services = ManifestNames(callees, objects)
         defer { findings += services.findings }
         let policies: NetworkPolicies
         do throws(FileNote) { policies = try NetworkPolicies(objects) } catch {
-            // Nothing is opened by policies that can't be read.
+            // Fail closed: deploy no workloads if the network policies can't be read.
             workloads = []
             findings.append(
                 ComposeFinding(
@@ -236,7 +236,7 @@ package struct ManifestPlan {
         workloads.removeAll { refused.contains($0.configuration.workload) }
     }
 
-    // MARK: Pages
+    // MARK: Ingress routes
 
     /// Translates the routes of each Ingress for Caddy.
     private mutating func addRoutes() {
@@ -262,7 +262,7 @@ package struct ManifestPlan {
         caddyfile = proxy.caddyfile
     }
 
-    /// A Service's port by its name; its only one where there is none.
+    /// Returns the number of a Service's port `name`, falling back on its first port, or on 80.
     private func port(_ name: String?, of service: String, _ object: ManifestObject) -> String {
         let ports = objects.find(.service, service, in: object.namespace)?.spec?["ports"]?.items ?? []
         return (ports.first { $0["name"]?.text == name } ?? ports.first)?["port"]?.text ?? "80"

@@ -67,7 +67,7 @@ extension ManifestField {
             },
         ] + others
 
-    /// Fields of a Pod that no function reads.
+    /// The remaining Pod fields, most of which have no effect or are only validated.
     private static let others: [ManifestField] =
         [
             ManifestField("serviceAccountName", .otherwise("its identity is the workload's name")),
@@ -165,7 +165,7 @@ extension ManifestField {
 
     // MARK: Containers
 
-    /// In either securityContext.
+    /// The fields that are valid in the `securityContext` of both a Pod and a container.
     private static let identity: [ManifestField] = [
         ManifestField("runAsUser") { (pod, value) throws(FileNote) in try pod.readUser(value) },
         ManifestField("runAsGroup") { (pod, value) throws(FileNote) in try pod.readGroup(value) },

@@ -1,4 +1,4 @@
-// The launches of this host that may write to some volumes, and their processes.
+// The running instances on this host that may write to a set of volumes, and their processes.
 
 import CLinuxShims
 import Glibc
@@ -10,14 +10,14 @@ import SystemIO
 import Workloads
 
 package struct VolumeWriters: Equatable {
-    /// The process ids of `mesh-launch`.
+    /// The process ids of the instances' `mesh-launch` processes.
     package private(set) var launches: [pid_t] = []
     private var directories: [String] = []
     private var workloads: Set<WorkloadName> = []
 
     /// - Parameters:
-    ///   - volumes: as `NAMESPACE/NAME`.
-    ///   - withReaders: whether launches count that mount them read-only.
+    ///   - volumes: the volumes' names, as `NAMESPACE/NAME`.
+    ///   - withReaders: whether to include instances that mount the volumes read-only.
     package init(of volumes: [String], in paths: MeshPaths, withReaders: Bool = false) {
         let origins: [String] = volumes.compactMap { ManagedVolume($0, in: paths).linkTarget }.map(
             FilePath.resolved)
@@ -38,7 +38,7 @@ package struct VolumeWriters: Equatable {
                 + redirected.filter { withReaders || !$0.isReadOnly }.map {
                     "\(configuration.workload.namespace)/\($0.volume)"
                 }
-            // Other projects and plain launches may write to a user's directory, too.
+            // Also match by host path, because other projects and unmanaged instances may write to a bind mount's directory.
             let isAtOrigin: Bool =
                 !origins.isEmpty
                 && configuration.images.flatMap(\.volumes).contains { volume in
@@ -47,7 +47,7 @@ package struct VolumeWriters: Equatable {
                     else { return false }
                     return origins.contains(where: FilePath.resolved(path).overlaps(path:))
                 }
-            // A launcher holds its lock for as long as it lives.
+            // Check the launch file's lock, which a launcher holds for as long as it runs.
             if isAtOrigin || mounted.contains(where: volumes.contains),
                 FileBytes.isLocked(directory + "/launch")
             {
@@ -58,14 +58,15 @@ package struct VolumeWriters: Equatable {
         }
     }
 
-    /// A value that changes whenever a launch begins or ends.
+    /// Returns a value that changes whenever an instance starts or exits.
     static func generation(_ paths: MeshPaths) -> [Int] {
         var status = stat()
         return stat(paths.instancesDirectory, &status) == 0
             ? [status.st_mtim.tv_sec, status.st_mtim.tv_nsec] : []
     }
 
-    /// Waits until no other snapshot pauses them, as a backup beside a copy may: a thread has only one tracer.
+    /// Runs `body` once no other snapshot, such as a concurrent backup, is pausing these instances, because a thread can have
+    /// only one tracer.
     func inTurn<Value>(_ body: () throws -> Value) rethrows -> Value {
         let locks: [Int32] = directories.sorted().map { open($0, O_RDONLY | O_DIRECTORY | O_CLOEXEC) }.filter
         { $0 >= 0 }
@@ -74,14 +75,14 @@ package struct VolumeWriters: Equatable {
         return try body()
     }
 
-    /// The longest pause that all of them allow.
+    /// Returns the longest pause that all these workloads allow, in seconds.
     func pauseSeconds(_ paths: MeshPaths) -> Int {
         Int(
             workloads.map { StoredOrders.spec(of: $0, in: paths)?.placement.data.pauseSeconds ?? 1 }.min()
                 ?? 1)
     }
 
-    /// The programs and all that they have started, without mesh's own processes.
+    /// Returns the programs' processes and their descendants, excluding mesh's own processes.
     func processes() -> [pid_t] {
         var found: [pid_t] = []
         for launch in launches {
@@ -90,7 +91,7 @@ package struct VolumeWriters: Equatable {
                     $0.hasPrefix("NSpid:") && $0.hasSuffix("\t1")
                 }
             }
-            // Launcher and init, and their copies that haven't executed a program.
+            // Recognize the launcher, its init, and their forks that haven't called exec by their command lines.
             let own = ([launch] + rest).map { VolumeWriters.read("\($0)/cmdline") }
             while let process = rest.popLast() {
                 if !own.contains(VolumeWriters.read("\(process)/cmdline")) { found.append(process) }
@@ -100,14 +101,15 @@ package struct VolumeWriters: Equatable {
         return found
     }
 
-    /// Inode numbers of the files that they have mapped for writing. Such writes needn't change a file's times.
+    /// Returns the inodes of the files that the programs have mapped for writing. Writes through a mapping may not update a
+    /// file's times.
     func mappedFiles() -> Set<UInt64> {
         var inodes: Set<UInt64> = []
         for process in processes() {
             let maps = VolumeWriters.read("\(process)/maps")
             maps.withUnsafeBytes { bytes in
                 guard var next = bytes.baseAddress, case let end = next + bytes.count else { return }
-                // `7f…-7f… rw-s 00000000 fe:00 1234 /path`.
+                // Find shared writable mappings, in lines like `7f…-7f… rw-s 00000000 fe:00 1234 /path`.
                 while let hit = mesh_find(next, end - next, "w-s ", 4) {
                     let rest = UnsafeRawBufferPointer(start: hit, count: min(64, end - hit))
                     let fields = rest.split(separator: 32, maxSplits: 4)
@@ -125,7 +127,7 @@ package struct VolumeWriters: Equatable {
         FileBytes.names(in: "/proc/\(process)/task").compactMap { pid_t($0) }
     }
 
-    /// The letter that `ps` shows; nil where the thread is gone.
+    /// Returns the thread's state letter as `ps` shows it, or nil if the thread no longer exists.
     static func state(of thread: pid_t) -> Character? {
         let line = read("\(thread)/stat").prefix(64)
         guard let end = line.lastIndex(of: UInt8(ascii: ")")), end + 2 < line.count else { return nil }

@@ -1,5 +1,5 @@
-// Writes the orders that the `VolumeController` decides on: a new home for a service whose lease has lapsed, the way back to
-// the newest data after a stale order, the winner of `RivalHomes`, and the keys of `ProjectGroups`.
+// Writes the deployment orders that the `VolumeController` decides on: failover after a lease expires, returning to the newest
+// data after a stale order, the winner of `RivalHomes`, and the group keys of `ProjectGroups`.
 
 import AgentLogic
 import HostClient
@@ -10,7 +10,8 @@ import Placement
 import Workloads
 
 package enum HomeChange {
-    /// - Returns: a line for the log; nil where another host was quicker.
+    /// Fails a service over to `host`. Returns a line for the log, or nil if the job no longer applies, as when another host
+    /// acted first.
     package static func takeOver(_ job: VolumeJob, by host: String, _ paths: MeshPaths) throws -> String? {
         guard let hosts = DomainHosts.ofVolumes(paths),
             let group = try hosts.groups().first(where: job.isFor),
@@ -22,7 +23,8 @@ package enum HomeChange {
         return "\(host) takes \(group.title) over from \(group.home)"
     }
 
-    /// The orders keep their places in time, so that any command or takeover that this host hasn't heard of still wins.
+    /// Re-signs orders with new group keys. They keep their position in time order, so that a command or takeover that this host
+    /// hasn't seen yet still wins.
     package static func regroup(_ job: VolumeJob, by keys: [WorkloadName: String], _ paths: MeshPaths) throws
     {
         guard let hosts = DomainHosts.ofVolumes(paths), let signer = hosts.key,
@@ -33,12 +35,13 @@ package enum HomeChange {
                 case .run(var spec, let isStopped, let turn) = order.subject, spec.placement.home == job.home
             else { continue }
             let former: PlacementOrder = try hosts.order(of: name, former: true) ?? order
-            // The fallback of a version that is on trial has the very next time.
+            // Skip a version that is on trial, because its fallback order has the very next timestamp.
             guard former.issuedAt <= order.issuedAt else { continue }
             spec.placement.data.group = key
             order.subject = .run(spec, isStopped: isStopped, turn: turn)
             _ = try hosts.ask(.place(signer.signedAgain(order)))
-            // The runner has taken the replaced order for the former one, and a rollback needs the true one.
+            // Resubmit the real previous order, which a rollback needs, because the runner now treats the just-replaced order as
+            // the previous one.
             _ = try hosts.ask(.placeFormer(signer.signedAgain(former)))
         }
     }
@@ -46,7 +49,8 @@ package enum HomeChange {
     package static func repair(_ job: VolumeJob, home: String, _ paths: MeshPaths) throws -> String? {
         guard let hosts = DomainHosts.ofVolumes(paths), let first = try hosts.groups().first(where: job.isFor)
         else { return nil }
-        // Without a lease a single status has led here, and any host can write one.
+        // Without a failover lease, verify that the new home may run the service, because this job rests on a single status,
+        // which any host can write.
         guard try first.takesOver || HostLink(to: home, paths).peer.mayRun(first.workloads) else {
             throw CommandError(
                 "\(home) claims newer data, but wasn't invited to run the service, "

@@ -1,13 +1,13 @@
-// Brings a snapshot of another host into a store. The store is whole at every moment, as the older snapshot or as the newer one.
+// Receives another host's snapshot into a store. Updates are atomic: the store always holds either the older or the newer snapshot.
 //
 // Theory of operation
 //
-//   Pages and files that the older snapshot lacks are written where they belong, and a transfer that broke off goes on with
-//   them. Changed blocks of all other files go into a journal. Once everything is on the disk, the new root is put beside the
-//   old one as `next`; from then on the journal is replayed, after a crash too, and `next` takes the old root's place.
+//   New pages and files are written to their final locations, and an interrupted transfer resumes from them. Changed
+//   blocks of existing files go into a journal. Once everything is on disk, the new root is written as `next`. From then
+//   on the update is committed: the journal is replayed, also after a crash, and `next` replaces the old root.
 //
-//   All steps follow the pages that differ. Only the file `unfinished`, which a transfer leaves when it breaks off, makes the
-//   next one look at the whole store.
+//   Each step examines only the pages that differ. The whole store is examined only if an interrupted transfer has left
+//   the file `unfinished`.
 
 import AgentLogic
 import CLinuxShims
@@ -26,7 +26,7 @@ struct CopyReceiver {
         let isNew: Bool
     }
 
-    /// The most pages or files that one request names.
+    /// The maximum number of pages or files in one request.
     private static let requestMaximum = 4_096
 
     private let store: SnapshotStore
@@ -44,9 +44,9 @@ struct CopyReceiver {
         self.store = store
     }
 
-    /// Answers an offer, and returns once the store holds the snapshot with this digest.
+    /// Responds to an offered snapshot, and returns once the store holds the snapshot with this digest.
     ///
-    /// - Parameter willCommit: called once all has arrived, while the store still holds the older snapshot.
+    /// - Parameter willCommit: called once everything has arrived, while the store still holds the older snapshot.
     func receive(_ digest: [UInt8], over link: some SnapshotLink, willCommit: () throws -> Void = {}) throws {
         try replay()
         let held = try? FileContent.read(indexFile, atMost: HostMessage.bytesMaximum)
@@ -56,7 +56,7 @@ struct CopyReceiver {
         let new: PagedIndex
         var isDraft = false
         var isPaged = false
-        // 0.2.0 sends its whole index, an array of arrays.
+        // Detect the unpaged index that release 0.2.0 sends, which is a CBOR array of arrays.
         if bytes.count > 1, bytes[1] >> 5 == 4 {
             let whole = try SnapshotIndex(canonical: bytes)
             try begin(with: whole.volumes)
@@ -73,7 +73,7 @@ struct CopyReceiver {
         try update(to: new, isPaged: isPaged, isDraft: isDraft, over: link, willCommit)
         guard isDraft else { return }
         try link.send(HostMessage.done.encoded())
-        // No caller may record a draft as the copy.
+        // Throw, so that no caller records a draft (an inconsistent first pass) as a valid copy.
         throw CommandError(
             "the volume's copy is incomplete: only the first pass of its move was received",
             fix: "finish the move")
@@ -86,7 +86,7 @@ struct CopyReceiver {
         try SnapshotOwners(cachedIn: store.directory, of: held).require(for: held, in: store.directory)
     }
 
-    /// Notes that a transfer is under way. The note has a byte where an earlier one may have left files behind.
+    /// Creates the `unfinished` marker file. It is non-empty if an earlier transfer may have left stray files.
     private func begin(with names: [String]) throws {
         guard names.sorted() == volumes.map({ String($0.split(separator: "/").last ?? "") }).sorted() else {
             throw HostMessage.unexpected
@@ -96,7 +96,7 @@ struct CopyReceiver {
         try CopiedFile(unfinishedFile, O_WRONLY | O_CREAT).resize(isClean ? 0 : 1)
     }
 
-    /// Empty where the file is missing or damaged. An index of 0.2.0 is turned into pages first.
+    /// Loads the index at `path`, converting the format of 0.2.0 to pages. Returns an empty index if the file is missing or damaged.
     private func index(_ path: String) throws -> PagedIndex {
         guard FileStatus(path) != nil else { return empty }
         let bytes = try FileContent.read(path, atMost: HostMessage.bytesMaximum)
@@ -120,13 +120,13 @@ struct CopyReceiver {
     ) throws {
         var old = try index(indexFile)
         defer {
-            // The new files are worth keeping after a cut, but not on a disk that has filled up meanwhile.
+            // After an interruption, retain the new files for a resume, unless the disk has filled up.
             if FileStatus(nextFile) == nil, FileStatus(unfinishedFile) != nil,
                 (try? DiskSpace.need(1, at: store.directory)) == nil
             {
                 try? sweep(keeping: [index(indexFile)])
             }
-            // The journal goes last, since its room would hide that the disk is full.
+            // Delete the journal last, because the space that it frees would hide that the disk is full.
             if FileStatus(nextFile) == nil { unlink(journalFile) }
         }
         let wanted: [WantedFile]
@@ -137,7 +137,8 @@ struct CopyReceiver {
                 try old.forEachNode { _, _ in }
                 throw CommandError(damage)
             } catch is PagedIndex.Damaged {
-                // The copy can't be unpacked any more. Its files count as those of a first copy that broke off.
+                // The old index is damaged, so the copy is unusable. Start over, treating its files as those of an interrupted
+                // initial copy.
                 unlink(indexFile)
                 try DiskSpace.syncOne(store.directory)
                 try CopiedFile(unfinishedFile, O_WRONLY).resize(1)
@@ -151,7 +152,7 @@ struct CopyReceiver {
         if isPaged {
             try link.send(HostMessage.expecting(bytes: UInt64(asked.reduce(0) { $0 + $1.bytes })).encoded())
         }
-        // 0.2.0 answers exactly one request.
+        // Request all files at once from release 0.2.0, which responds to exactly one request.
         let step = isPaged ? CopyReceiver.requestMaximum : max(1, asked.count)
         for start in stride(from: 0, to: max(asked.count, isPaged ? 0 : 1), by: step) {
             let files = asked[start...].prefix(step)
@@ -159,7 +160,7 @@ struct CopyReceiver {
             for file in files { try take(file, of: new, isDraft: isDraft, journal, &end, link) }
         }
         guard !isDraft else { return }
-        // The replay must not run out of room with half of the blocks in place.
+        // Preallocate the blocks, so that the journal replay can't run out of space midway.
         for file in wanted where !file.isNew {
             let node = try new.node(file.id)?.node
             let target = try? CopiedFile(SnapshotStore.file(file.id, in: store.directory), O_WRONLY)
@@ -174,7 +175,7 @@ struct CopyReceiver {
         unlink(unfinishedFile)
     }
 
-    /// Gets the new pages, and lists the blocks that the store lacks. A draft brings only those of new files.
+    /// Fetches the new index pages, and returns the blocks that the store lacks. For a draft, includes only the blocks of new files.
     private func plan(_ new: PagedIndex, since old: PagedIndex, isDraft: Bool, _ link: some SnapshotLink)
         throws
         -> [WantedFile]
@@ -200,7 +201,7 @@ struct CopyReceiver {
             if isNew || !blocks.isEmpty {
                 wanted.append(WantedFile(id: id, blocks: blocks, bytes: size, isNew: isNew))
             }
-            // A journal's block may need room once more in its file.
+            // Count journaled blocks twice, because they may need space in both the journal and their file.
             bytes += size * (isNew ? 1 : 2)
         }
         try DiskSpace.need(bytes + 1, at: store.directory)
@@ -228,7 +229,9 @@ struct CopyReceiver {
         CommandError("a \(subject) doesn't match its hash", fix: "check the disk of the volume's host")
     }
 
-    /// - Parameter end: the length of the journal.
+    /// Receives and verifies the requested blocks of one file, and writes them to the file if it is new, or else to the journal.
+    ///
+    /// - Parameter end: the current length of the journal.
     private func take(
         _ wanted: WantedFile, of index: PagedIndex, isDraft: Bool, _ journal: CopiedFile, _ end: inout Int,
         _ link: some SnapshotLink
@@ -238,7 +241,7 @@ struct CopyReceiver {
         let file = wanted.isNew ? try CopiedFile(path, O_WRONLY) : journal
         for block in wanted.blocks {
             let content = try link.receive(atMost: SnapshotIndex.blockBytes)
-            // A draft's files change while they are sent. `resume` hashes them for the next transfer.
+            // Skip the hash check for a draft, whose files change while they are sent. `resume` hashes them in the next transfer.
             guard content.count == node.length(of: block),
                 isDraft || content.withUnsafeBytes(SnapshotIndex.hash)[...] == node.hash(of: block)
             else { throw CopyReceiver.mismatch("block") }
@@ -247,9 +250,9 @@ struct CopyReceiver {
         }
     }
 
-    /// Makes a new file, or keeps what an earlier transfer has brought of it.
+    /// Creates a new file, or reuses the part that an earlier transfer has written.
     ///
-    /// - Returns: that file as it is now.
+    /// - Returns: a node that describes the file's current contents.
     private func resume(_ id: UInt64, _ wanted: SnapshotIndex.Node) throws -> SnapshotIndex.Node {
         let path = SnapshotStore.file(id, in: store.directory)
         var node = wanted
@@ -265,7 +268,7 @@ struct CopyReceiver {
 
     // MARK: Committing
 
-    /// Finishes an update that is on the disk. It may be done again at any point.
+    /// Completes a committed update by replaying its journal. Idempotent, so it can be repeated after a crash at any point.
     func replay() throws {
         guard FileStatus(nextFile) != nil else { return }
         let new = try index(nextFile)
@@ -316,7 +319,7 @@ struct CopyReceiver {
         }
     }
 
-    /// Removes the files and pages that none of these indexes names.
+    /// Removes the files and pages that none of `indexes` refers to.
     private func sweep(keeping indexes: [PagedIndex]) throws {
         var files: Set<UInt64> = []
         var pages: Set<String> = []

@@ -6,7 +6,7 @@ protocol SnapshotLink {
 
     func send(_ message: [UInt8]) throws
     func receive(atMost limit: Int) throws -> [UInt8]
-    /// Throws the other side's refusal.
+    /// Waits for the other side's response, and throws if that response is an error.
     func answer(within seconds: Int) throws -> HostMessage
 }
 

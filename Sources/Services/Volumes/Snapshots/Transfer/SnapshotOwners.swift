@@ -1,7 +1,8 @@
-// Tests whether this host can give a snapshot's files their owners, before it promises to hold a copy.
+// Tests whether this host can assign a snapshot's file owners, before it agrees to store a copy.
 //
-// A copy keeps its owners in the index, and only unpacking applies them. The usable ids are a range from 0, so a trial with the
-// highest user and group answers for all files. The store's file `owners` caches an upper bound, so a round reads only changes.
+// A copy records its owners in the index, and only unpacking applies them. The usable ids form a range from 0, so a test `chown`
+// to the highest user and group covers all files. The store's file `owners` caches an upper bound, so that each update reads only
+// the changes.
 
 import Glibc
 import HostSupport
@@ -9,7 +10,7 @@ import SystemIO
 
 struct SnapshotOwners: Equatable {
     struct Unusable: Error {
-        /// `USER:GROUP`
+        /// The highest ids in the snapshot, as `USER:GROUP`.
         let highest: String
 
         var error: CommandError {
@@ -22,14 +23,14 @@ struct SnapshotOwners: Equatable {
     private var user: UInt32 = 0
     private var group: UInt32 = 0
 
-    /// The tags of an ACL's entries that name a user and a group.
+    /// The tags of the POSIX ACL entries for a named user and a named group.
     private static let (userTag, groupTag): (UInt8, UInt8) = (2, 8)
 
     init(of index: PagedIndex) throws {
         try index.forEachNode { _, named in add(named.node) }
     }
 
-    /// The cached bound of the index that a store holds.
+    /// Loads the cached upper bound from the store, or computes it from `index` if there is none.
     init(cachedIn directory: String, of index: PagedIndex) throws {
         let ids: [UInt32] = (FileBytes.text(directory + "/owners") ?? "").split(separator: ":").compactMap {
             UInt32($0)
@@ -46,7 +47,7 @@ struct SnapshotOwners: Equatable {
     mutating func add(_ node: SnapshotIndex.Node) {
         (user, group) = (max(user, node.user), max(group, node.group))
         for attribute in node.attributes where attribute.name.starts(with: "system.posix_acl_".utf8) {
-            // A header of four bytes precedes the entries: tag, permissions, and id in little-endian order.
+            // An ACL is a four-byte header, followed by entries that consist of tag, permissions, and a little-endian id.
             for start in stride(from: 4, through: attribute.value.count - 8, by: 8) {
                 let id: UInt32 = attribute.value[start + 4..<start + 8].reversed().reduce(0) {
                     $0 << 8 | UInt32($1)
@@ -57,10 +58,10 @@ struct SnapshotOwners: Equatable {
         }
     }
 
-    /// Throws if the index can't be unpacked in this directory.
+    /// Throws if this host can't assign the index's file owners in `directory`.
     func require(for index: PagedIndex, in directory: String) throws {
         var bound: SnapshotOwners = self
-        // The file with the highest id may have been deleted since.
+        // If the cached bound fails, recompute it, because the file with the highest id may have been deleted since.
         if try !bound.areUsable(in: directory) {
             bound = try SnapshotOwners(of: index)
             guard try bound != self && bound.areUsable(in: directory) else {

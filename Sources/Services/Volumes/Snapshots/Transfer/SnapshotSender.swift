@@ -10,10 +10,10 @@ struct SnapshotSender {
     /// Reads some blocks of a node from the volume itself.
     typealias LiveReader = (_ blocks: [Int], _ node: UInt64) throws -> [[UInt8]]
 
-    /// Equal for two snapshots exactly where their content is.
+    /// The snapshot's digest. Two snapshots have the same digest exactly if they have the same content.
     let digest: [UInt8]
     private let index: PagedIndex
-    /// Stays locked.
+    /// The snapshot's store, retained so that it stays locked during the transfer.
     private let store: SnapshotStore
     private let isDraft: Bool
     private let readLive: LiveReader?
@@ -34,14 +34,14 @@ struct SnapshotSender {
         digest = index.digest
     }
 
-    /// Makes the offer, and returns once the other host has the snapshot on its disk. A draft ends the link.
+    /// Offers the snapshot, and returns once the other host has it on disk. After a draft, the link can't be reused.
     func send(_ offer: HostMessage, over link: some SnapshotLink) throws {
         try link.send(offer.encoded())
         switch try link.answer() {
         case .done: return
         case .morePages:
             try link.send(HostMessage.root(index.root.encoded(), isDraft: isDraft).encoded())
-        // 0.2.0 would take a draft for a copy.
+        // Don't send a draft to release 0.2.0, which would mistake it for a valid copy.
         case .more where isDraft: return
         case .more: try link.send(try index.whole().encoded())
         default: throw HostMessage.unexpected
@@ -61,7 +61,7 @@ struct SnapshotSender {
                     }
                 }
             case .done:
-                // The holder's refusal of the draft follows.
+                // Consume the error that the receiver sends after a draft, which isn't a valid copy.
                 if isDraft { _ = try? link.answer() }
                 return
             default: throw HostMessage.unexpected
@@ -69,7 +69,9 @@ struct SnapshotSender {
         }
     }
 
-    /// - Parameter numbers: a file's node, then some of its blocks.
+    /// Calls `body` with each requested block.
+    ///
+    /// - Parameter numbers: a file's node id, followed by its block numbers.
     private func read(blocks numbers: [UInt64], _ body: ([UInt8]) throws -> Void) throws {
         guard numbers.count > 1 else { return }
         guard let node = try index.node(numbers[0])?.node, node.isFile,

@@ -1,4 +1,4 @@
-// The progress of a long transfer, on its way from the home to the command that waits for it.
+// Formats the progress of a long transfer, which the home host reports to the waiting command.
 
 import HostClient
 import HostSupport
@@ -6,22 +6,22 @@ import Primitives
 import SystemIO
 
 package struct TransferProgress {
-    /// Such as `sent to b`.
+    /// The phrase that follows the byte count, such as `sent to b`.
     private let action: String
     private let begin: Int
     private var dueAt: Int
     private var sent = 0
-    /// Nil where the holder doesn't tell, as 0.2.0.
+    /// The expected total in bytes, or nil if the receiver doesn't report it, as in release 0.2.0.
     var expected: Int?
 
-    /// - Parameter now: by `MonotonicTime.awakeMilliseconds`.
+    /// - Parameter now: the current time, from `MonotonicTime.awakeMilliseconds`.
     init(_ action: String, at now: Int) {
         self.action = action
         begin = now
         dueAt = now + 2_000
     }
 
-    /// - Returns: a line where one is due. They grow rarer, up to one a minute.
+    /// Adds transferred bytes, and returns a progress line if one is due. The interval between lines grows to at most a minute.
     mutating func add(_ bytes: Int, at now: Int) -> String? {
         sent = min(sent + bytes, expected ?? .max)
         guard now >= dueAt else { return nil }
@@ -30,19 +30,19 @@ package struct TransferProgress {
         return "mesh: \(Amount.bytes(sent))\(whole) \(action)\n"
     }
 
-    /// A home's part: passes the notices of its work on to the caller.
+    /// Runs `work` on the home host, and forwards its notices over `link` to the remote caller if `isWanted`.
     package static func report<Value>(to link: HostLink, if isWanted: Bool, during work: () throws -> Value)
         rethrows -> Value
     {
         guard isWanted else { return try work() }
-        // A job has one thread.
+        // This is safe because a job runs on a single thread.
         nonisolated(unsafe) let link = link
         return try Notices.deliver(to: { try? link.send(.notice($0)) }, during: work)
     }
 }
 
 extension HostLink {
-    /// Asks a home for `HostMessage.renew`, and shows its progress as notices.
+    /// Sends `HostMessage.renew` to the volume's home host, and prints the progress that it reports.
     package func renew(_ volume: String, to host: String, isLast: Bool, workloads: [String] = []) throws
         -> HostMessage
     {
