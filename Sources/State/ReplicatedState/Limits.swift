@@ -8,138 +8,139 @@ extension Limits {
     package static let stateSegmentBytes = 8 << 20
     package static let stateSegmentBytesMinimum = 4_096
     package static let stateSegmentBytesMaximum = 1 << 30
-    /// The size of a record. A record larger than a segment gets a segment of its own.
+    /// The maximum size of a log record. A record larger than a segment gets a segment of its own.
     package static let statePayloadBytesMaximum = 96 << 20
-    /// The bytes that one write of the log gathers, unless a single record is larger.
+    /// The maximum bytes in one write to the log, unless a single record is larger.
     package static let stateBatchBytesMaximum = 1 << 20
-    /// Records that wait for the disk, all together.
+    /// The maximum total size of the log records waiting to be written to disk.
     package static let stateUnwrittenBytesMaximum = 64 << 20
     /// The size of a snapshot's chunk, which has its own checksum.
     package static let stateChunkBytesMaximum = 65_536
-    /// Chunks that wait for the disk, and what of a snapshot isn't synced yet.
+    /// The maximum bytes of a snapshot that may be waiting to be written or synced.
     package static let stateSnapshotUnwrittenBytesMaximum = 1 << 20
-    /// The size of one read.
+    /// The size of one read from a state's files.
     package static let stateReadBytes = 131_072
-    /// A disk without space is asked again after this.
+    /// The delay before a write to a full disk is retried.
     package static let stateSpaceRetry = MonotonicTime.Duration.seconds(1)
 
-    // MARK: State
+    // MARK: Clients and requests
 
-    /// The size of a request's argument, unless the configuration says otherwise; and the longest string.
+    /// The default maximum size of a request's argument, which is also the maximum length of a string.
     package static let stateBulkBytesMaximum = 512 << 20
-    /// All arguments of one request.
+    /// The maximum total size of one request's arguments.
     package static let stateRequestBytesMaximum = 1 << 30
-    /// An argument's overhead. A request may have as many arguments as fit in `memory` at that size, and always the minimum
-    /// below.
+    /// The memory overhead of one argument. A request may have as many arguments as fit in `memory` at that size, but at least
+    /// `stateArgumentsMinimum`.
     package static let stateArgumentBytes = 48
     package static let stateArgumentsMinimum = 1 << 20
-    /// Room for arguments that is kept for the next request.
+    /// The largest capacity of an argument array that is retained for the next request.
     package static let stateArgumentsKept = 1 << 16
-    /// A line: of an inline request, or a length.
+    /// The maximum length of a protocol line: an inline request or a length header.
     package static let stateInlineBytesMaximum = 65_536
     package static let stateDatabases = 16
     package static let stateClientsMaximum = 10_000
-    /// Input that arrived and isn't run yet: beyond it the connection isn't read, unless all connections' together
-    /// is less than this part of `memory`.
+    /// The amount of unprocessed input at which a connection is no longer read, unless the total of all connections is below
+    /// 1/`stateUnreadInputPart` of `memory`.
     package static let stateUnreadInputBytesMaximum = 1 << 20
     package static let stateUnreadInputPart = 4
-    /// Replies of one turn: beyond it the connection's requests wait for the next.
+    /// The amount of unsent replies at which a connection's further requests wait for the next event loop turn.
     package static let stateUnreadReplyBytesMaximum = 1 << 20
-    /// A reply may be as long as `memory`, and always this long.
+    /// The lower bound of the reply size limit, which is otherwise `memory`.
     package static let stateReplyBytesMinimum = 64 << 20
-    /// A reply to a script's call, but for its last string.
+    /// The maximum size of the reply to a command that a script calls, not counting the reply's last string.
     package static let stateScriptReplyBytesMaximum = 48 << 20
-    /// Messages for a subscriber, in one turn; beyond it the connection is closed.
+    /// The maximum size of the messages for one subscriber in one event loop turn. Beyond it, the connection is closed.
     package static let statePushBytesMaximum = 32 << 20
-    /// Messages for all subscribers that don't read, as a part of `memory`; one that has more than its share is
-    /// closed. Each has this share in any case.
+    /// Subscribers that don't read share 1/`stateUnreadPushPart` of `memory` for their messages. A subscriber that exceeds its
+    /// share is disconnected, but each share is at least `stateUnreadPushBytesMinimum`.
     package static let stateUnreadPushPart = 8
     package static let stateUnreadPushBytesMinimum = 1 << 16
-    /// How often the log tells of clients that speak HTTP.
+    /// The minimum interval between log messages about clients that send HTTP requests.
     package static let stateNoticeInterval = MonotonicTime.Duration.seconds(60)
-    /// The total size of one transaction's calls.
+    /// The maximum total size of one transaction's commands.
     package static let stateTransactionBytesMaximum = 64 << 20
-    /// Keys that one client watches, and channels and patterns that it subscribes to.
+    /// The maximum number of keys that one client may watch, and of channels and patterns that it may subscribe to.
     package static let stateWatchedKeysMaximum = 65_536
     package static let stateSubscriptionsMaximum = 65_536
     package static let stateScriptsMaximum = 10_000
-    /// Keyspace events of one command, script or transaction; those beyond aren't published.
+    /// The maximum number of keyspace events of one command, script or transaction. Further events aren't published.
     package static let stateEventsMaximum = 1 << 18
-    /// Members that are drawn with repetition by one command.
+    /// The maximum number of random members that one command may sample with repetition.
     package static let stateSampleMaximum = 1 << 24
-    /// Keys that expire in one batch, and the longest time until the next check for expired keys.
+    /// The maximum number of keys expired in one batch, and the longest time until the next check for expired keys.
     package static let stateExpiriesAtOnce = 1_000
     package static let stateExpiryCheckInterval = MonotonicTime.Duration.seconds(1)
 
     // MARK: Replicated state (eventual)
 
-    /// The longest string of a replicated state, and all arguments of one request to it: what one operation
-    /// of a delta can hold.
+    /// The maximum size of a string and of a request's arguments in a replicated state, which is what one operation of a delta
+    /// can hold.
     package static let replicatedStringBytesMaximum = 64 << 20
     package static let replicatedRequestBytesMaximum = 64 << 20
-    /// Once a turn has changed this many bytes, the next command waits for the turn's end.
+    /// The number of changed bytes per event loop turn after which further commands wait for the next turn.
     package static let replicatedTurnBytesMaximum = 16 << 20
-    /// The bytes of values in one delta, unless a single operation has more. Leaves room in a record for the operations'
-    /// overhead.
+    /// The maximum bytes of values in one delta, unless a single operation has more. This leaves room in a log record for the
+    /// operations' overhead.
     package static let replicatedDeltaBytesMaximum = 80 << 20
-    /// The disk backlog at which commands and other replicas' messages begin to wait too.
+    /// The disk backlog at which commands and other replicas' messages are made to wait.
     package static let replicatedBacklogBytesMaximum = 32 << 20
 
-    /// Replicas that a store knows at once, those that left and aren't settled yet among them.
+    /// The maximum number of replicas that a store tracks, including those that have left but aren't yet cleaned up.
     package static let storeReplicasMaximum = 4_096
-    /// Ranges of keys that one reconciliation takes; beyond them it takes coarser ones.
+    /// The number of key ranges in one reconciliation beyond which ranges are transferred whole instead of being split.
     package static let reconciledRangesMaximum = 1 << 16
-    /// Replicas that left and whose names are kept until it is worth looking for their last dots.
+    /// The number of retired replicas whose names are retained before a scan for their remaining change IDs is worthwhile.
     package static let retiredReplicasKept = 16
     /// How far another replica's clock may be ahead.
     package static let replicaClockSkew = MonotonicTime.Duration.seconds(300)
-    /// Encoded deltas that a store keeps for replicas that lack them, all together.
+    /// The maximum total size of the encoded deltas that a store retains for replicas that lack them.
     package static let deltaLogBytesMaximum = 64 << 20
-    /// Deltas that came before those that they depend on.
+    /// The maximum total size of deltas that arrived before the deltas that they depend on.
     package static let earlyDeltaBytesMaximum = 8 << 20
-    /// A delta: a value of Redis's largest size, and a little.
+    /// The maximum size of a delta: Redis's largest value, plus some overhead.
     package static let deltaBytesMaximum = 528 << 20
-    /// A message of gossip.
+    /// The maximum size of a gossip message.
     package static let gossipMessageBytesMaximum = 60_000
-    /// Unacknowledged bytes in flight to one peer.
+    /// The maximum unacknowledged bytes in flight to one peer.
     package static let gossipInFlightBytesMaximum = 2 << 20
     /// The interval of anti-entropy and retransmission.
     package static let gossipInterval = MonotonicTime.Duration.seconds(1)
-    /// How long a launch waits for its state to be read, so that it can say what is wrong with it.
+    /// How long a launch waits for the state to load, so that it can report any problem with it.
     package static let stateStartTimeout = MonotonicTime.Duration.seconds(5)
     /// The interval between log lines about refused messages, for each replica and reason.
     package static let refusalLogInterval = MonotonicTime.Duration.seconds(60)
-    /// Replicas that a replica talks to: one on each other host of the largest domain.
+    /// The maximum number of peers of a replica: one on each other host of the largest domain.
     package static let gossipPeersMaximum = 255
-    /// Peers that are sent a digest in one second.
+    /// The maximum number of peers that are sent a digest per second.
     package static let gossipDigestsMaximum = 16
-    /// The size of one key of an exported state.
+    /// The maximum size of one key's record in an exported state.
     package static let stateRecordBytesMaximum = 1 << 30
-    /// A state that a replica takes over, as bytes.
+    /// The maximum size in bytes of a whole state that a replica imports.
     package static let stateImportBytesMaximum = 4 << 30
-    /// Changes before this time, in milliseconds since 1970, were written by `mesh state import --anew`: no clock that
-    /// was ever set gives such a time.
+    /// Changes dated before this time, in milliseconds since 1970, were written by `mesh state import --anew`. No clock that has
+    /// been set reports such a time.
     package static let reimportMilliseconds: Int64 = 1 << 10
-    /// How long past its time an expired key is left to the replica that set the time.
+    /// How long after a key's expiry its removal is left to the replica that set the expiry.
     package static let expiryGrace = MonotonicTime.Duration.seconds(60)
 
     // MARK: Replicated state (strong)
 
-    /// A message between replicas: one entry of the largest size, and a little.
+    /// The maximum size of a Raft message: the largest entry, plus some overhead.
     package static let raftMessageBytesMaximum = 100 << 20
-    /// Entries that one message gathers, unless a single one is larger; and a piece of a snapshot.
+    /// The maximum size of the entries in one Raft message, unless a single entry is larger. Also the size of a snapshot chunk.
     package static let raftBatchBytesMaximum = 48_000
-    /// Entries that are on their way to one replica.
+    /// The maximum size of the Raft entries in flight to one follower.
     package static let raftInFlightBytesMaximum = 4 << 20
-    /// Entries that aren't committed, all together: beyond it requests wait at the replicas that have them.
+    /// The maximum total size of uncommitted Raft entries. Beyond it, requests wait at the replicas that received them.
     package static let raftUncommittedBytesMaximum = 32 << 20
-    /// Replicas whose clients don't wait for it hear of a commit within this.
+    /// The longest delay before a commit is announced to followers whose clients aren't waiting for it.
     package static let raftCommitNoticeDelay = MonotonicTime.Duration.milliseconds(1)
-    /// Entries that a replica keeps behind its snapshot for those that lag.
+    /// The number of Raft entries, and their total size, that a replica retains before its snapshot for lagging followers.
     package static let raftEntriesKept: UInt64 = 10_000
     package static let raftBytesKept = 64 << 20
-    /// A message gets one heartbeat per this many bytes to arrive and be written, before it counts as lost.
+    /// The assumed throughput per heartbeat interval. A message counts as lost only after it has had time to arrive and be
+    /// written at this rate.
     package static let raftBytesPerHeartbeat = 1 << 20
-    /// A whole state on its way to another replica.
+    /// The maximum size of a Raft snapshot that is sent to another replica.
     package static let raftSnapshotBytesMaximum = 4 << 30
 }

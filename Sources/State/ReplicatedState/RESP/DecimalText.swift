@@ -1,6 +1,6 @@
 import Primitives
 
-/// Numbers as Redis writes and reads them, without a C library.
+/// Formats and parses numbers as Redis does, without a C library.
 enum DecimalText {
     // MARK: Integers
 
@@ -16,7 +16,7 @@ enum DecimalText {
         return bytes
     }
 
-    /// The characters that `value` takes.
+    /// Returns the number of characters in the decimal form of `value`.
     static func width(of value: Int64) -> Int {
         var width = value < 0 ? 2 : 1
         var magnitude = value.magnitude
@@ -27,7 +27,7 @@ enum DecimalText {
         return width
     }
 
-    /// An integer in the one form that is written back alike: no sign `+`, no leading zero, no space.
+    /// Parses an integer in canonical form only: no `+` sign, no leading zero and no white space.
     @inline(__always)
     static func integer(_ bytes: UnsafeRawBufferPointer) -> Int64? {
         guard let first = bytes.first, bytes.count <= 20 else { return nil }
@@ -55,7 +55,7 @@ enum DecimalText {
 
     // MARK: Scores
 
-    /// As C's `%.17g`, and `inf`, `-inf`, `nan`: what Redis writes for a score.
+    /// Formats a score as Redis does: like C's `%.17g`, or as `inf`, `-inf` or `nan`.
     static func score(_ value: Double) -> [UInt8] {
         if value.isNaN { return Array("nan".utf8) }
         if value.isInfinite { return Array((value > 0 ? "inf" : "-inf").utf8) }
@@ -77,7 +77,7 @@ enum DecimalText {
         return value
     }
 
-    /// The bytes as text where they can spell a number at all: `strtod` would skip leading space.
+    /// Returns the bytes as text if they could be a number: short, printable ASCII without spaces. `strtod` would skip leading spaces.
     static func spelled(_ bytes: UnsafeRawBufferPointer) -> Substring? {
         guard let first = bytes.first, bytes.count < 512, first > 32, first != 127,
             bytes.allSatisfy({ $0 > 32 && $0 < 127 })
@@ -85,7 +85,7 @@ enum DecimalText {
         return Substring(String(decoding: bytes, as: UTF8.self))
     }
 
-    /// Whether an infinity was spelled out, or a zero is one: neither was a number out of range.
+    /// Returns whether the text really denotes infinity or zero, as opposed to a number that overflowed or underflowed.
     static func isExact(_ bytes: UnsafeRawBufferPointer, infinite: Bool) -> Bool {
         if infinite { return bytes.contains { $0 | 32 == UInt8(ascii: "n") } }
         for byte in bytes {
@@ -98,12 +98,12 @@ enum DecimalText {
 
 /// A binary floating-point number's exact decimal digits: value = digits × 10^(point − digits.count).
 struct ExactDecimal {
-    /// 0…9 each, the most significant first; never empty.
+    /// The decimal digits (0 to 9), most significant first. Never empty.
     private(set) var digits: [UInt8]
-    /// How many of the digits stand before the decimal point; may be negative.
+    /// The number of digits before the decimal point, which may be negative.
     private(set) var point: Int
 
-    /// significand × 2^exponent
+    /// Computes the exact digits of significand × 2^exponent.
     init(significand: UInt64, exponent: Int) {
         // Limbs of nine decimal digits, the least significant first.
         var limbs: [UInt64] = []
@@ -112,7 +112,7 @@ struct ExactDecimal {
             limbs.append(rest % 1_000_000_000)
             rest /= 1_000_000_000
         } while rest != 0
-        // m × 2^-k = m × 5^k × 10^-k
+        // For a negative exponent, multiply by powers of five, because m × 2^-k = m × 5^k × 10^-k.
         var steps = abs(exponent)
         let factor: UInt64 = exponent < 0 ? 5 : 2
         while steps > 0 {
@@ -142,7 +142,7 @@ struct ExactDecimal {
         }
     }
 
-    /// Keeps `count` digits, to the nearest, ties to even, as C's printf does.
+    /// Rounds to `count` significant digits, with ties to even, as C's printf does.
     mutating func round(toSignificant count: Int) {
         guard count < digits.count else { return }
         guard count >= 0 else {
@@ -162,7 +162,7 @@ struct ExactDecimal {
         }
     }
 
-    /// Keeps `count` digits after the point.
+    /// Rounds to `count` digits after the decimal point.
     mutating func round(toFraction count: Int) { round(toSignificant: point + count) }
 
     private mutating func increment() {
@@ -179,7 +179,7 @@ struct ExactDecimal {
         }
     }
 
-    /// As `%.17g`: no trailing zeros, an exponent where the number is very small or very large.
+    /// Formats the number like `%g`: without trailing zeros, and with an exponent if it is very small or very large.
     func general(precision: Int, isNegative: Bool) -> [UInt8] {
         let exponent = point - 1
         guard exponent < -4 || exponent >= precision else { return fixed(isNegative: isNegative) }
@@ -192,7 +192,7 @@ struct ExactDecimal {
         return text + DecimalText.bytes(of: Int64(abs(exponent)))
     }
 
-    /// Without an exponent and without trailing zeros.
+    /// Formats the number without an exponent and without trailing zeros.
     func fixed(isNegative: Bool) -> [UInt8] {
         let digits = trimmed
         var text: [UInt8] = isNegative && digits != [0] ? [UInt8(ascii: "-")] : []

@@ -3,7 +3,7 @@
 import Primitives
 
 extension ExtendedDouble {
-    /// No leading space, not a NaN, not out of range. Infinities are numbers.
+    /// Parses a number. Returns nil for leading white space, NaN or a value out of range. Infinities are accepted.
     init?(_ bytes: ByteString) {
         let value: ExtendedDouble? = bytes.withUnsafeBytes { raw in
             guard let text = DecimalText.spelled(raw), let value = ExtendedDouble.parse(text.lowercased())
@@ -44,7 +44,7 @@ extension ExtendedDouble {
         guard !isHexadecimal else {
             return number.rounded(exponent: power - 4 * fraction, isNegative: isNegative)
         }
-        // Beyond these powers of ten every text of the allowed length is zero or infinite.
+        // Clamp the exponent: beyond these powers of ten, any input of the allowed length is zero or infinite.
         let tens: Int = min(max(power - fraction, -5_500), 5_000)
         return number.scaled(tens: tens, isNegative: isNegative)
     }
@@ -63,7 +63,7 @@ extension ExtendedDouble {
         }
     }
 
-    /// Nil unless the text is empty, or is the letter and a number.
+    /// Parses an exponent introduced by `letter`. Returns 0 if `text` is empty, and nil if it is malformed.
     private static func power(in text: ArraySlice<UInt8>, after letter: Unicode.Scalar) -> Int? {
         guard let first = text.first else { return 0 }
         var rest: ArraySlice<UInt8> = text.dropFirst()
@@ -78,9 +78,9 @@ extension ExtendedDouble {
     }
 }
 
-/// A whole number of any size.
+/// An arbitrary-precision unsigned integer.
 private struct Natural {
-    /// The least significant comes first, and the last is never zero.
+    /// The 64-bit limbs, least significant first. The last is never zero.
     private var limbs: [UInt64] = []
     /// Whether a division has left a remainder.
     private var isInexact: Bool = false
@@ -106,11 +106,11 @@ private struct Natural {
         if remainder != 0 { isInexact = true }
     }
 
-    /// This number × 10^tens.
+    /// Returns this number × 10^tens, rounded to an `ExtendedDouble`.
     func scaled(tens: Int, isNegative: Bool) -> ExtendedDouble {
         guard !limbs.isEmpty else { return rounded(exponent: 0, isNegative: isNegative) }
         var number: Natural = self
-        // Each division removes less than a limb, and more than two limbs have to remain.
+        // Add low-order limbs for precision: each division removes less than a limb, and more than two limbs must remain.
         let added: Int = tens < 0 ? -tens / Natural.fivesAtOnce + 3 : 0
         number.limbs.insert(contentsOf: repeatElement(0, count: added), at: 0)
         for left in stride(from: abs(tens), to: 0, by: -Natural.fivesAtOnce) {
@@ -120,7 +120,7 @@ private struct Natural {
         return number.rounded(exponent: tens - 64 * added, isNegative: isNegative)
     }
 
-    /// This number × 2^exponent.
+    /// Returns this number × 2^exponent, rounded to an `ExtendedDouble`.
     func rounded(exponent: Int, isNegative: Bool) -> ExtendedDouble {
         let padded: [UInt64] = [0, 0, 0] + limbs
         let (count, shift): (Int, Int) = (padded.count, limbs.last?.leadingZeroBitCount ?? 0)

@@ -1,6 +1,6 @@
 import Primitives
 
-/// The number that INCRBYFLOAT and HINCRBYFLOAT add: C's `long double` of x86-64, with a significand of 64 bits.
+/// An emulation of C's `long double` on x86-64, with a 64-bit significand, used by INCRBYFLOAT and HINCRBYFLOAT.
 ///
 /// The arithmetic uses integers, so replicas on different processors get the same digits.
 struct ExtendedDouble {
@@ -18,9 +18,9 @@ struct ExtendedDouble {
         ExtendedDouble(1, exponent: 2 * exponentMaximum, isNegative: isNegative)
     }
 
-    /// Rounds magnitude × 2^exponent to the nearest number, and a tie to the even one.
+    /// Rounds magnitude × 2^exponent to the nearest representable number, with ties to even.
     ///
-    /// - Parameter magnitude: its lowest bit may stand for any remainder, if it has 66 bits or more.
+    /// - Parameter magnitude: if it has 66 bits or more, its lowest bit may be a sticky bit that represents a remainder.
     init(_ magnitude: UInt128, exponent: Int, isNegative: Bool) {
         self.isNegative = isNegative
         var shift: Int = max(64 - magnitude.leadingZeroBitCount, ExtendedDouble.exponentMinimum - exponent)
@@ -34,7 +34,7 @@ struct ExtendedDouble {
         self.exponent = rounded == 0 ? ExtendedDouble.exponentMinimum : exponent + shift
     }
 
-    /// - Parameter value: is finite.
+    /// Converts a `Double`, which must be finite.
     init(exactly value: Double) {
         let bits: UInt64 =
             value.isNormal ? value.significandBitPattern | 1 << 52 : value.significandBitPattern
@@ -45,7 +45,7 @@ struct ExtendedDouble {
 
     var isFinite: Bool { exponent <= ExtendedDouble.exponentMaximum }
 
-    /// A sum with an infinity is never finite.
+    /// Adds two numbers. If either is infinite, so is the result.
     static func + (left: ExtendedDouble, right: ExtendedDouble) -> ExtendedDouble {
         guard left.isFinite, right.isFinite else { return left.isFinite ? right : left }
         let isLeftLarger: Bool = (left.exponent, left.significand) >= (right.exponent, right.significand)
@@ -61,7 +61,7 @@ struct ExtendedDouble {
             isNegative: large.isNegative)
     }
 
-    /// The product is rounded to this type first, as C does.
+    /// Multiplies by `factor` and converts to `Double`. As in C, the product is first rounded to extended precision.
     func times(_ factor: UInt32) -> Double {
         let product = ExtendedDouble(
             UInt128(significand) * UInt128(factor), exponent: exponent, isNegative: isNegative)
@@ -70,7 +70,7 @@ struct ExtendedDouble {
             significand: Double(product.significand))
     }
 
-    /// As `%.17Lf` without trailing zeros.
+    /// The number formatted like `%.17Lf`, without trailing zeros.
     var text: ByteString {
         guard significand != 0 else { return "0" }
         var digits = ExactDecimal(significand: significand, exponent: exponent)

@@ -1,9 +1,9 @@
-/// Writes replies as RESP2 or RESP3 says (redis.io/docs/reference/protocol-spec), into one growing buffer.
+/// Writes replies in RESP2 or RESP3 (redis.io/docs/reference/protocol-spec) into one growing buffer.
 ///
-/// A call with a count (`array`, `map`, …) writes the head alone; the caller writes its elements next.
+/// A method that takes a count (`array`, `map`, …) writes only the header; the caller then writes the elements.
 package struct RESPWriter {
     package var bytes: [UInt8] = []
-    /// 2 or 3.
+    /// The RESP protocol version: 2 or 3.
     package var version: UInt8 = 2
     /// Past this size no more strings are written, and `isTooLong` marks the reply as unusable.
     var bytesMaximum = Int.max
@@ -13,7 +13,7 @@ package struct RESPWriter {
 
     var isRESP3: Bool { version == 3 }
 
-    // MARK: What both versions write alike
+    // MARK: Types that are the same in RESP2 and RESP3
 
     mutating func ok() { raw("+OK\r\n") }
 
@@ -23,14 +23,14 @@ package struct RESPWriter {
         lineEnd()
     }
 
-    /// `text` begins with its code: `ERR …`. A line's end inside it would end the reply, so it is a space.
+    /// Writes an error. `text` must begin with its code, such as `ERR`. Line breaks become spaces, because they would end the reply.
     mutating func error(_ text: String) {
         byte(UInt8(ascii: "-"))
         for unit in text.utf8 { byte(unit == 13 || unit == 10 ? 32 : unit) }
         lineEnd()
     }
 
-    /// As `error`, of bytes that needn't be UTF-8.
+    /// Writes an error from bytes that needn't be UTF-8. Line breaks become spaces.
     mutating func error(_ text: ByteString) {
         byte(UInt8(ascii: "-"))
         for unit in text.bytes { byte(unit == 13 || unit == 10 ? 32 : unit) }
@@ -70,7 +70,7 @@ package struct RESPWriter {
 
     mutating func emptyArray() { raw("*0\r\n") }
 
-    // MARK: Where the versions differ
+    // MARK: Types that differ between RESP2 and RESP3
 
     mutating func null() { if isRESP3 { raw("_\r\n") } else { raw("$-1\r\n") } }
     mutating func nullArray() { if isRESP3 { raw("_\r\n") } else { raw("*-1\r\n") } }
@@ -86,7 +86,7 @@ package struct RESPWriter {
         if isRESP3 { raw(value ? "#t\r\n" : "#f\r\n") } else { integer(value ? 1 : 0) }
     }
 
-    /// A score. RESP2 has it as a bulk string.
+    /// Writes a floating-point number: a double in RESP3, a bulk string in RESP2.
     mutating func double(_ value: Double) {
         let text = DecimalText.score(value)
         if isRESP3 {
@@ -98,7 +98,7 @@ package struct RESPWriter {
         }
     }
 
-    /// Text for people. RESP3 says its kind in three letters.
+    /// Writes human-readable text: a verbatim string of format `txt` in RESP3, a bulk string in RESP2.
     mutating func verbatim(_ text: [UInt8]) {
         guard isRESP3 else { return text.withUnsafeBytes { bulk($0) } }
         head(UInt8(ascii: "="), text.count + 4)
@@ -107,7 +107,7 @@ package struct RESPWriter {
         lineEnd()
     }
 
-    // MARK: Pieces
+    // MARK: Low-level output
 
     @inline(__always)
     mutating func raw(_ text: StaticString) {

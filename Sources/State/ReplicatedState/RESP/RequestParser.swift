@@ -1,55 +1,54 @@
-// Requests as clients send them: an array of bulk strings, or a line of words.
+// Parses client requests: RESP arrays of bulk strings, or inline commands.
 //
 // Theory of operation
 //
-//   Bytes are appended as they arrive, in whatever pieces; `next()` reads on where it stopped and hands out
-//   one request at a time. What was read is never read again: a number's line is looked at from where the
-//   last look ended, a long argument goes from the input straight into its own buffer. Memory grows with
-//   what arrived, never with what was announced.
+//   Bytes are appended as they arrive, in pieces of any size. `next()` resumes where it stopped, and returns one request at a
+//   time. No byte is scanned twice: the search for a line's end resumes where it left off, and a long argument is copied straight
+//   into its own buffer. Memory grows with the bytes received, never with a declared length.
 //
-//   Errors and their order are those of Redis 7.0 (networking.c). After one the connection is over.
+//   Errors and their order are those of Redis 7.0 (networking.c). After an error, the connection is closed.
 
 import Primitives
 
 package struct RequestParser {
     package enum Step: Equatable {
-        /// All that arrived is read; more is needed.
+        /// All input has been consumed, and more is needed.
         case incomplete
-        /// `arguments` holds a request; empty ones (an empty line, `*0`) are passed over.
+        /// `arguments` holds a complete request. Empty requests (an empty line, `*0`) are skipped.
         case request
-        /// The error that the client gets before it is closed, without `ERR Protocol error: `.
+        /// A protocol error. The client receives this text, prefixed with `ERR Protocol error: `, and is then disconnected.
         case violation(String)
     }
 
-    /// The longest argument, in bytes.
+    /// The maximum size of one argument, in bytes.
     package var bulkBytesMaximum: Int = Limits.stateBulkBytesMaximum
-    /// All arguments of a request, in bytes.
+    /// The maximum total size of a request's arguments, in bytes.
     package var requestBytesMaximum: Int = Limits.stateRequestBytesMaximum
-    /// How many arguments a request may have, for what they take beside their own bytes.
+    /// The maximum number of arguments in a request, which bounds their per-argument memory overhead.
     package var argumentsMaximum: Int = Limits.stateRequestBytesMaximum / Limits.stateArgumentBytes
-    /// The client hasn't authenticated, and may only send requests as small as that needs.
+    /// Whether the client has yet to authenticate, in which case it may send only small requests.
     package var isUnauthenticated = false
 
-    /// The request; the caller takes it before the next `next()`.
+    /// The arguments of the parsed request. The caller must take them before calling `next()` again.
     package var arguments: ContiguousArray<ByteString> = []
 
     private var buffer: [UInt8] = []
-    /// Where the next byte is read from, and how far a line's end was looked for.
+    /// The offset of the next byte to read, and the offset up to which a line ending has been searched for.
     private var position = 0
     private var looked = 0
-    /// Arguments that are still to come of the request that is being read.
+    /// The number of arguments of the current request that remain to be read.
     private var missing = 0
-    /// The length of the argument whose bytes come next; -1: its head comes next.
+    /// The length of the argument being read, or -1 if its length header comes next.
     private var length = -1
     private var requestBytes = 0
-    /// An argument that is long enough to be read into its own buffer, with its closing CR LF.
+    /// The separate buffer of a long argument that is being read, including its trailing CR LF.
     private var long: [UInt8]?
     /// The last request's first word. The next request usually begins with the same word, and shares its buffer.
     private var word = ByteString.empty
 
     package init() {}
 
-    /// Bytes that arrived and aren't read yet, or stand in an argument that isn't whole.
+    /// The number of received bytes that are unparsed or belong to an incomplete argument.
     package var pendingBytes: Int { buffer.count - position + (long?.count ?? 0) }
 
     /// Whether no part of a request has been read.
@@ -68,7 +67,7 @@ package struct RequestParser {
             position = 0
             looked = 0
         } else if position > 1 << 15, position >= buffer.count - position {
-            // This moves fewer bytes than were read since the last move, however many wait.
+            // Compact the buffer. This moves no more bytes than were consumed since the last compaction, however many are waiting.
             buffer.removeSubrange(..<position)
             looked = max(looked - position, 0)
             position = 0
@@ -87,7 +86,7 @@ package struct RequestParser {
     }
 
     package mutating func next() -> Step {
-        // The buffer itself isn't changed below.
+        // Swap the buffer out while parsing, which is safe because the code below doesn't modify it.
         var input: [UInt8] = []
         swap(&input, &buffer)
         defer { swap(&input, &buffer) }
@@ -109,10 +108,10 @@ package struct RequestParser {
         }
     }
 
-    // MARK: An array of bulk strings
+    // MARK: Arrays of bulk strings
 
-    /// The number of a line like `$16`, where the whole line has arrived, and the number is of one to four digits
-    /// without a leading zero, as nearly all are; nil: the line is looked at more closely.
+    /// The fast path for a complete length line such as `$16`, with one to four digits and no leading zero, as nearly all are.
+    /// Returns nil if the line needs the general parser.
     @inline(__always)
     private static func shortNumber(
         _ bytes: UnsafeRawBufferPointer, at start: Int
@@ -206,7 +205,7 @@ package struct RequestParser {
     private mutating func firstWord(_ argument: UnsafeRawBufferPointer) -> ByteString {
         if word.equals(argument) { return word }
         let found = ByteString(argument)
-        // A longer word is no command's name, and isn't cached.
+        // Cache only words short enough to be a command name.
         if argument.count <= 32 { word = found }
         return found
     }
@@ -234,7 +233,7 @@ package struct RequestParser {
         return nil
     }
 
-    /// Where the CR of the line at `position` is, once the byte after it is there too.
+    /// Returns the offset of the CR that ends the line at `position`, or nil until the byte after it has arrived too.
     private mutating func lineEnd(_ bytes: UnsafeRawBufferPointer) -> Int? {
         var index = max(looked, position)
         while index < bytes.count, bytes[index] != 13 { index += 1 }
@@ -246,7 +245,7 @@ package struct RequestParser {
         looked == bytes.count && bytes.count - position > Limits.stateInlineBytesMaximum
     }
 
-    // MARK: A line of words
+    // MARK: Inline commands
 
     private mutating func readLine(_ bytes: UnsafeRawBufferPointer) -> Step? {
         var index = max(looked, position)
@@ -268,9 +267,9 @@ package struct RequestParser {
     }
 }
 
-/// The words of a line as Redis splits them (sds.c, sdssplitargs): quotes, and escapes in double quotes.
+/// Splits an inline command into words as Redis does (sds.c, sdssplitargs), with quotes, and escapes inside double quotes.
 enum InlineWords {
-    /// nil: a quote isn't closed, or something other than a space stands after one.
+    /// Splits `line` into words. Returns nil if a quote isn't closed, or if a closing quote is followed by anything but a space.
     static func split(_ line: UnsafeRawBufferPointer) -> [ByteString]? {
         var words: [ByteString] = []
         var index = 0
@@ -293,13 +292,13 @@ enum InlineWords {
                 continue
             }
             guard quoted(line, &index, by: byte, into: &word) else { return nil }
-            // A closing quote is followed by a space, or by nothing.
+            // A closing quote must be followed by a space or by the end of the line.
             return index == line.count || isSpace(line[index]) || line[index] == 0 ? word : nil
         }
         return word
     }
 
-    /// Reads up to the closing quote; false: there is none.
+    /// Appends the text up to the closing quote to `word`. Returns false if the quote isn't closed.
     private static func quoted(
         _ line: UnsafeRawBufferPointer, _ index: inout Int, by quote: UInt8, into word: inout [UInt8]
     ) -> Bool {

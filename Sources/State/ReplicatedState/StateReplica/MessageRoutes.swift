@@ -1,9 +1,10 @@
-// Published messages for some hosts only, in the state that a domain's hosts share.
+// Routes published messages to selected hosts, in the state that a domain's hosts share.
 //
 // Theory of operation
 //
-//   A message on the channel `route` stays here. It names this replica's host, and then the hosts that are to get the next message.
-//   Replicas tell each other their hosts on the channel `host`. One that hasn't, as those of earlier releases don't, gets everything.
+//   A message on the channel `route` isn't forwarded. It names this replica's host, followed by the hosts that should receive the
+//   next message. Replicas announce their hosts to each other on the channel `host`. A replica that hasn't announced its host,
+//   such as one of an earlier release, receives every message.
 
 import Primitives
 
@@ -14,7 +15,7 @@ struct MessageRoutes: Sendable {
     private var own: ArraySlice<UInt8>?
     private var recipients: Set<ArraySlice<UInt8>>?
     private var hosts: [InstanceID: ArraySlice<UInt8>] = [:]
-    /// The peers that were told this replica's host.
+    /// The peers to which this replica has announced its host.
     private var told: Set<InstanceID> = []
 
     func knows(_ peer: InstanceID) -> Bool { hosts[peer] != nil }
@@ -24,7 +25,8 @@ struct MessageRoutes: Sendable {
         told.remove(peer)
     }
 
-    /// - Parameter route: names with spaces between them. With only this host's, the next message goes to all.
+    /// Sets the recipients of the next message. `route` lists host names separated by spaces, this host's first. If there are no
+    /// others, the message goes to all.
     mutating func follow(_ route: [UInt8]) {
         let names: [ArraySlice<UInt8>] = route.split(separator: UInt8(ascii: " "))
         if names.first != own { told = [] }
@@ -32,12 +34,12 @@ struct MessageRoutes: Sendable {
         recipients = names.count > 1 ? Set(names.dropFirst()) : nil
     }
 
-    /// A peer that has only just begun may have missed this replica's host, so it is told again.
+    /// Records a peer's host. A newly started peer may have missed this replica's announcement, so it is sent again.
     mutating func hear(host: [UInt8], of peer: InstanceID) {
         if hosts.updateValue(host[...], forKey: peer) == nil { told.remove(peer) }
     }
 
-    /// This replica's host, and the peers that are to be told of it now.
+    /// Returns this replica's host and the peers to which it must now be announced, and marks those peers as informed.
     mutating func takeIntroductions(among peers: [InstanceID]) -> (host: [UInt8], peers: [InstanceID]) {
         guard let own, told.count != peers.count else { return ([], []) }
         defer { told = Set(peers) }

@@ -1,29 +1,30 @@
-// The interface through which the shell drives a replica, whether eventual or strong.
+// The interface through which the I/O shell drives a replica, with either eventual or strong consistency.
 
 import Primitives
 
-/// Requirements that each turn calls are `mutating`: for any other call the shell copies the whole replica.
+/// A replica as the I/O shell sees it. Requirements called in every turn are `mutating`, because any other call copies the whole
+/// replica.
 package protocol SharedState: SendableMetatype {
     var isServing: Bool { get }
-    /// For a log line.
+    /// A short description of the replica, for log messages.
     var summary: String { get }
 
-    // MARK: Life
+    // MARK: Lifecycle
 
     mutating func open(at now: Now, effects: inout [StateReplica.Effect])
-    /// The process is to end soon, and goes on for a moment.
+    /// Prepares for shutdown. The process will exit soon, but keeps running for a moment.
     mutating func leave(at now: Now, effects: inout [StateReplica.Effect])
     mutating func close(at now: Now, effects: inout [StateReplica.Effect])
     mutating func handle(_ outcome: DiskOutcome, at now: Now, effects: inout [StateReplica.Effect])
     mutating func endTurn(at now: Now, effects: inout [StateReplica.Effect])
-    /// Work for other threads, after a turn: see LargeWork.swift.
+    /// Removes and returns the jobs to run on other threads after a turn; see LargeWork.swift.
     mutating func takeJobs() -> [BackgroundJob]
     mutating func nextDeadline(at now: Now) -> MonotonicTime?
 
     // MARK: Clients
 
     mutating func use(_ engine: any ScriptEngine)
-    /// `give` receives the keepalive to send while a call of this replica takes long; nil: none.
+    /// Sets a callback that receives the keepalive to send while a call into this replica takes long, or nil if none is needed.
     mutating func leavePulses(with give: @escaping (GroupKeepalive?) -> Void)
     mutating func accepted(from address: String, to local: String, at now: Now) -> ClientID?
     mutating func received(_ bytes: UnsafeRawBufferPointer, from client: ClientID, at now: Now)
@@ -33,12 +34,12 @@ package protocol SharedState: SendableMetatype {
     mutating func takeOutput(_ visit: (ClientID, UnsafeRawBufferPointer, _ closes: Bool) -> Void)
     var answersAwaitDisk: Bool { mutating get }
     var wantsOutcomes: Bool { mutating get }
-    /// Syncs faster than this are best done on the replica's thread, since it gains nothing by running meanwhile.
+    /// The disk sync duration below which syncs should run on the replica's own thread, because running meanwhile would gain nothing.
     var syncTimeout: MonotonicTime.Duration { mutating get }
 
     // MARK: Replicas
 
-    /// In a strong state: `leader`, `follower` or `learner` once it has caught up, else `waiting`.
+    /// The Raft role: `leader`, `follower` or `learner` once caught up, and otherwise `waiting`. Nil under eventual consistency.
     var role: String? { get }
     mutating func replicaUp(_ peer: InstanceID, at now: Now, effects: inout [StateReplica.Effect])
     mutating func replicaDown(_ peer: InstanceID, at now: Now, effects: inout [StateReplica.Effect])
@@ -54,7 +55,7 @@ extension StateReplica: SharedState {
         if isServing { server.publish(text, to: channel) }
     }
 
-    /// No peer waits for an eventual replica, so it needs no keepalive.
+    /// Does nothing. No peer waits for an eventually consistent replica, so it needs no keepalive.
     package mutating func leavePulses(with give: @escaping (GroupKeepalive?) -> Void) {}
     package mutating func nextDeadline(at now: Now) -> MonotonicTime? { nextDeadline() }
     package var syncTimeout: MonotonicTime.Duration {
@@ -70,7 +71,7 @@ extension StrongReplica: SharedState {
             ? "waiting" : core.members.isVoter(core.id) ? "follower" : "learner"
     }
     package mutating func leavePulses(with give: @escaping (GroupKeepalive?) -> Void) { pulseGiven = give }
-    /// A leader can go on without its own disk, once others have what it sent.
+    /// A leader gets a shorter threshold, because it can make progress without its own disk once the followers have its entries.
     package var syncTimeout: MonotonicTime.Duration {
         mutating get {
             guard isServing else { return .milliseconds(0) }

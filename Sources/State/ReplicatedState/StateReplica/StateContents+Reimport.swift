@@ -1,18 +1,20 @@
 // Reimport: turns a replica's visible data into the first changes of a new replica.
 //
-// A replica that the others have given up, or may have, is refused: they can't tell which of its changes were seen by all and
-// have been removed since. An operator who wants its data back reimports it: a new replica writes all of it, as its clients
-// would. Data that others have removed meanwhile comes back too. Their existing values stay, since reimported values are dated
-// 1970 and give way to them (`HybridTime.isReimported`).
+// The other replicas reject a replica that they have forgotten, or may have, because they can't tell which of its changes were
+// seen by all and have since been removed. To get its data back, an operator reimports it: a new replica writes all of it, as a
+// client would. Data that the others have removed meanwhile comes back too. Their existing values win, because reimported values
+// are dated 1970 (`HybridTime.isReimported`).
 
 import Primitives
 
 extension StateContents {
+    /// Rewrites the visible data as the log of a new replica.
+    ///
     /// - Parameters:
-    ///   - name: of the replica that takes it, which must never have written anything.
-    ///   - seed: random, for the hash of the keys.
+    ///   - name: the new replica's name, which must never have been used for a write.
+    ///   - seed: a random seed for hashing keys.
     /// - Returns: A log of that replica's first epoch, without a snapshot.
-    /// - Throws: Why what is stored here can't be read.
+    /// - Throws: `StateUnreadable` if these contents can't be decoded.
     package func reimported(
         as name: [UInt8], at now: Now, seed: UInt64
     ) throws(StateUnreadable) -> StateContents {
@@ -21,7 +23,7 @@ extension StateContents {
         return StateContents(showing: shown, group: group, as: name, at: now, seed: seed)
     }
 
-    /// An eventual state's log that shows this.
+    /// Creates the log of a new eventually consistent replica whose visible data is `shown`.
     init(showing shown: [Mutation], group: StateGroup, as name: [UInt8], at now: Now, seed: UInt64) {
         let hash = SeededHash(k0: seed, k1: ~seed)
         let replica = ReplicaID(naming: name, epoch: 1)
@@ -45,7 +47,7 @@ extension StateContents {
         records.append(Record(sequence: UInt64(records.count) + 1, type: type, payload: payload))
     }
 
-    /// The store as a starting replica would recover it.
+    /// Returns the store that a starting replica would recover from these contents.
     func store(
         _ replica: ReplicaID, _ hash: SeededHash, at now: Now
     ) throws(StateUnreadable) -> ReplicatedStore {
@@ -69,7 +71,7 @@ extension StateContents {
     }
 }
 
-/// A snapshot or a record that isn't of this version, or isn't what it should be.
+/// An error for a snapshot or log record that has an unsupported version or is malformed.
 package struct StateUnreadable: Error, CustomStringConvertible {
     package let description: String
 }

@@ -1,40 +1,41 @@
-// Large changes are committed and joined by jobs, while clients are served: see LargeWork.swift.
+// Large changes are committed and merged by background jobs while clients are served; see LargeWork.swift.
 //
 // Theory of operation
 //
-//   The store is lent to one job at a time. The deltas are the same as without jobs. Meanwhile clients go on with the
-//   keyspace, and their mutations wait for the store, as the messages of other replicas do. The client whose command
-//   was large is answered once its delta is in the log.
+//   The store is handed to one job at a time. The resulting deltas are the same as without jobs. Meanwhile clients keep using the
+//   keyspace, and their mutations wait for the store, as do other replicas' messages. The client whose command was large is
+//   answered once its delta is in the log.
 //
-//   Another replica's large delta takes three steps. A job decodes it, which tells its keys. From then on writes to
-//   those keys wait, while a second job joins it. Then reads wait too, while the keyspace gets it in parts.
+//   Another replica's large delta takes three steps. A job decodes it to find its keys. Writes to those keys then wait while a
+//   second job merges it. Finally reads wait too, while it is applied to the keyspace in parts.
 //
-//   All writers wait where a second job has to commit what came during the first, so that there is an end, and under
-//   `fsync: always`, until the job's deltas are on the disk. There reads of other keys don't wait for the disk.
+//   All writers wait in two cases. The first is while a second job commits the changes made during the first, so that the process
+//   terminates. The second is under `fsync: always`, until the job's deltas are on disk. Reads of other keys don't wait for the
+//   disk in that case.
 import Primitives
 
-/// A replica's state while jobs run.
+/// An eventually consistent replica's bookkeeping for background jobs.
 struct ReplicaBackground {
     enum Join {
         case decoding(DecodingJob)
         case joining
-        /// The mutations that the keyspace doesn't have yet.
+        /// The merge is being applied in parts. The value holds the mutations that the keyspace doesn't have yet.
         case applying(ArraySlice<Mutation>)
     }
 
-    /// The job that has borrowed the store; the replica's own has no keys meanwhile, and must not be changed.
+    /// The job that currently holds the store. Meanwhile the replica's own `store` has no keys, and must not be changed.
     var job: StoreJob?
     var join: Join?
-    /// Gossip inputs that have arrived meanwhile, and their size.
+    /// The gossip inputs that arrived while the store was busy, and their total size.
     var inbox: [StateGossip.Input] = []
     var inboxBytes = 0
-    /// Under `fsync: always`: the last record before a job's, and the job's last once that is known.
+    /// Under `fsync: always`, the number of the last log record before a job's records, and of the job's last record once known.
     var records: (before: UInt64, last: UInt64?)?
-    /// The last batch of mutations whose clients may be answered.
+    /// The number of the last batch of mutations whose clients may be answered.
     var answered: UInt64 = .max
-    /// The job commits what came during the one before.
+    /// Whether the current job is committing the changes made during the previous job.
     var isCatchingUp = false
-    /// The disk is behind by a job's deltas, for which only writers wait.
+    /// Whether the disk backlog is due to a job's deltas, in which case only writers wait for it.
     var isDraining = false
     var closesNext = false
 }
@@ -50,7 +51,8 @@ final class StoreJob: BackgroundJob, @unchecked Sendable {
     private let partSize: Int
     var store: ReplicatedStore
     var gossip: StateGossip
-    /// All but `apply`; the checksum of each delta among them; and what the keyspace is to apply.
+    /// The job's results: the gossip effects other than `apply`, the checksum of each delta among them, and the mutations for the
+    /// keyspace.
     var effects: [StateGossip.Effect] = []
     var checksums: [UInt32] = []
     var mutations: [Mutation] = []
@@ -92,7 +94,7 @@ final class StoreJob: BackgroundJob, @unchecked Sendable {
     }
 }
 
-/// Finds the keys of another replica's deltas.
+/// A job that decodes another replica's deltas to find the keys that they change.
 final class DecodingJob: BackgroundJob, @unchecked Sendable {
     let peer: InstanceID
     var deltas: [[UInt8]]
@@ -119,14 +121,14 @@ final class DecodingJob: BackgroundJob, @unchecked Sendable {
 extension StateReplica {
     package mutating func takeJobs() -> [BackgroundJob] { server.keyspace.large.takeJobs() }
 
-    /// The keyspace and the store may differ, since a job has work for one of them.
+    /// Whether background work is in progress, so that the keyspace and the store may differ.
     package var isWorking: Bool {
         background.job != nil || background.join != nil || background.records != nil
     }
 
-    // MARK: Turns
+    // MARK: Event loop turns
 
-    /// Takes the results of finished jobs, and resumes the work that waited for them.
+    /// Collects the results of finished jobs, and resumes the work that waited for them.
     mutating func continueWork(at now: Now) {
         guard server.keyspace.large.isEnabled else { return }
         let wasLent = background.job != nil
@@ -136,7 +138,7 @@ extension StateReplica {
         }
         guard background.job == nil else { return server.finishJob(now: now) }
         if background.records == nil {
-            // Own changes come first: what is joined must find them in the store.
+            // Commit local changes first, because they must be in the store before a remote delta is merged.
             if commitSoon(at: now) {
                 background.isCatchingUp = wasLent
                 return lockWriters()
@@ -144,7 +146,7 @@ extension StateReplica {
             background.answered = .max
             continueJoin(at: now)
         }
-        // Other replicas come before the writers that waited, so that a row of large commands doesn't shut them out.
+        // Handle other replicas' messages before the waiting writers, so that a series of large commands can't starve them.
         for _ in 0..<(server.keyspace.large.holdsWriters ? background.inbox.count : 2) where mayReadInbox {
             let input = background.inbox.removeFirst()
             if case .message(_, let bytes) = input { background.inboxBytes -= bytes.count }
@@ -160,7 +162,7 @@ extension StateReplica {
         server.finishJob(now: now)
     }
 
-    /// The keys of another replica's delta are locked.
+    /// Whether another replica's delta is being merged or applied, so that its keys are locked.
     private var isJoining: Bool {
         switch background.join {
         case .joining?, .applying?: true
@@ -178,7 +180,8 @@ extension StateReplica {
         server.admitLockedOut()
     }
 
-    /// Decides which clients wait, and which may be answered. It runs no request, since it also follows the commit of a turn.
+    /// Updates which clients must wait and which may be answered. This runs no requests, because it is also called after a turn's
+    /// commit.
     mutating func lockWriters() {
         if !isBehind { background.isDraining = false }
         if mustWritersWait { server.keyspace.large.holdsWriters = true }
@@ -189,7 +192,7 @@ extension StateReplica {
 
     }
 
-    /// Whether the next turn has something to do at once.
+    /// Whether background work can make progress, so that the next turn should run immediately.
     var hasWork: Bool {
         guard background.job == nil, background.records == nil else { return false }
         if server.keyspace.large.holdsWriters, !mustWritersWait { return true }
@@ -200,17 +203,17 @@ extension StateReplica {
         }
     }
 
-    // MARK: The store
+    // MARK: Committing to the store
 
     private var isCommitLarge: Bool {
         let large = server.keyspace.large.threshold
         return server.keyspace.large.elements >= large || server.keyspace.mutations.count / 8 >= large
     }
 
-    /// Commits here, or in a job. True: a job has the store.
+    /// Commits the recorded mutations, in a background job if they are large. Returns true if a job now holds the store.
     mutating func commitSoon(at now: Now) -> Bool {
         guard background.job == nil else { return true }
-        // Under `fsync: always` the job needs the lock, and the records that answers wait for, to itself.
+        // Under `fsync: always`, start a job only if no other work is using the store lock or `background.records`.
         guard isCommitLarge, background.records == nil, background.join == nil || settings.fsync != .always
         else {
             commit(at: now)
@@ -261,7 +264,7 @@ extension StateReplica {
         server.keyspace.large.free(job)
     }
 
-    // MARK: Other replicas
+    // MARK: Merging changes from other replicas
 
     private var partSize: Int { max(server.keyspace.large.threshold / 2, 1) }
 
@@ -288,13 +291,13 @@ extension StateReplica {
         server.keyspace.large.jobs.append(job)
     }
 
-    /// All own changes are in the store.
+    /// Advances the merge of another replica's large delta by one step. All local changes must already be in the store.
     private mutating func continueJoin(at now: Now) {
         switch background.join {
         case .decoding(let job)? where job.isDone && server.background.command == nil:
-            // Clients that a correction has woken may have changed more.
+            // Wait until all local mutations are committed. Clients woken by a correction from the store may have made more.
             guard server.keyspace.mutations.isEmpty else { return }
-            // Deltas that came early may follow it, with any keys.
+            // Lock all keys if out-of-order deltas are waiting, because they may be merged next and may touch any key.
             server.keyspace.large.storeLock = store.early.count > 0 ? KeyLock(keys: nil) : job.lock
             job.lock = KeyLock()
             background.join = .joining
@@ -323,7 +326,7 @@ extension StateReplica {
 }
 
 extension ReplicatedStore {
-    /// Whether a delta removes many elements, or with `isShared` changes a large collection in any way.
+    /// Returns whether a delta removes many elements or, if `isShared` is true, changes a large collection in any way.
     func isLarge(_ delta: Delta, from threshold: Int, isShared: Bool) -> Bool {
         var elements = 0
         for operation in delta.operations {

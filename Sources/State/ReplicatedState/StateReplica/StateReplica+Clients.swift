@@ -3,7 +3,7 @@
 import Primitives
 
 extension StateReplica {
-    /// A connection. Returns nil at the limit of connections.
+    /// Registers a new client connection. Returns nil if the connection limit is reached.
     package mutating func accepted(from address: String, to local: String, at now: Now) -> ClientID? {
         server.open(address: address, localAddress: local, now: now)
     }
@@ -11,13 +11,13 @@ extension StateReplica {
     package mutating func received(
         _ bytes: UnsafeRawBufferPointer, from client: ClientID, at now: Now
     ) {
-        // After the farewell, the other replicas wouldn't receive this client's changes.
+        // Ignore input after this replica has announced its shutdown, because the other replicas wouldn't receive the changes.
         if case .left = phase { return }
         server.receive(bytes, from: client, now: now)
         if isServing, background.job == nil { StateReplica.absorb(&server.keyspace, into: &store, at: now) }
     }
 
-    /// The beginning of the turn's delta, where that is plain strings: see `ReplicatedStore.absorb`.
+    /// Moves the leading mutations that set plain strings into this turn's delta early; see `ReplicatedStore.absorb`.
     private static func absorb(_ keyspace: inout Keyspace, into store: inout ReplicatedStore, at now: Now) {
         let count = keyspace.mutations.count
         store.absorb(&keyspace.mutations, likelyAt: keyspace.mutationPositions, at: now)
@@ -31,10 +31,10 @@ extension StateReplica {
 
     package mutating func closed(_ client: ClientID, at now: Now) { server.close(client, now: now) }
 
-    /// The client doesn't take its answers, or takes them again.
+    /// Records that the client has stopped reading its replies, or has resumed.
     package mutating func paused(_ client: ClientID, _ isPaused: Bool) { server.setPaused(client, isPaused) }
 
-    /// `mutating`, though nothing changes: else the whole replica is copied for the call.
+    /// Returns whether to read from the client. The method is `mutating` only to avoid copying the whole replica for the call.
     package mutating func wantsInput(from client: ClientID) -> Bool { server.wantsInput(client) }
 
     /// Whether all answers, including future ones, wait for a running sync. New requests can then be read in one batch after it,
@@ -48,22 +48,23 @@ extension StateReplica {
         }
     }
 
-    /// Whether a job's outcome is to be handled at once; else it has time until the next turn.
+    /// Whether the outcome of a disk job must be handled immediately, rather than in the next turn.
     package var wantsOutcomes: Bool {
         mutating get { !isServing || log.wantsOutcomes }
     }
 
-    /// Runs the scripts of EVAL and its relatives.
+    /// Sets the engine that runs the scripts of EVAL and related commands.
     package mutating func use(_ engine: any ScriptEngine) {
         hooks.scriptEngine = engine
         server.setHooks(hooks)
     }
 
-    /// For a log line.
+    /// A short description of the replica, for log messages.
     package var summary: String { "replica \(store.replica), \(store.keyCount) keys" }
 }
 
-/// A replica's figures for INFO and WAIT, as of the last turn, since a command runs inside the server.
+/// A replica's statistics for INFO and WAIT. They are copied each turn, because a command runs inside the server and can't access
+/// the replica.
 final class ReplicaFacts {
     /// The highest counter that the store has seen from each known replica.
     var seen: [UInt64] = []
@@ -74,21 +75,21 @@ final class ReplicaFacts {
     var log: StateLogStatus?
     var fsync = ""
     var acknowledged = 0
-    /// Replicas whose changes are refused, and by how many milliseconds these lie ahead of the clock here.
+    /// Replicas whose changes are rejected for clock skew, and how many milliseconds ahead of the local clock those changes are.
     var clocksAhead: [(ReplicaID, Int64)] = []
     var replica = ""
     /// The number of refused messages from other replicas.
     var refusals: UInt64 = 0
-    /// The peers that refuse this replica's changes.
+    /// The peers that reject this replica's changes.
     var refusedBy: [String] = []
-    /// As of the last round of gossip.
+    /// Each replica's lifecycle status and seen counters, and the connected replicas, as of the last gossip round.
     var standings: [ReplicaLifecycle] = []
     var contexts: [[UInt64]] = []
     var connected: [ReplicaID] = []
-    /// BGSAVE, during this turn.
+    /// Whether a client has requested a snapshot (BGSAVE) during this turn.
     var wantsSnapshot = false
     var lastSnapshot: WallTime?
-    /// Replicas of which a client has said, during this turn, that they won't come back.
+    /// The hashes of the replicas that a client has removed with CRDT.FORGET during this turn.
     var leaving: [UInt64] = []
 }
 
@@ -108,7 +109,7 @@ extension StateReplica {
         return hooks
     }
 
-    /// A peer has told how far it is.
+    /// Updates the number of replicas that WAIT reports, after a peer has reported its progress.
     mutating func noteAcknowledgements() {
         facts.acknowledged = gossip.acknowledgements(of: store.version[store.replica], store: store)
     }

@@ -1,12 +1,12 @@
-// Departures of replicas. The log records each, so that it survives a restart.
+// Departures of replicas. Each is recorded in the log, so that it survives a restart.
 //
-// Some replicas are declared permanently gone: here with CRDT.FORGET, or on another replica, whose digests report it. Others have
-// announced their own clean shutdown, and may return (ReplicatedStore+Absence.swift).
+// A replica may be removed permanently with CRDT.FORGET, either here or on another replica, whose digests then report it. Or it
+// may announce its own clean shutdown, and return later (ReplicatedStore+Absence.swift).
 
 import Primitives
 
 extension StateReplica {
-    /// Applies the departures that clients have declared during the turn, and logs new ones.
+    /// Applies this turn's CRDT.FORGET commands to the store, and writes newly removed replicas to the log.
     mutating func keepDepartures() {
         for hash in facts.leaving { store.leave(hash) }
         if !facts.leaving.isEmpty { noteReplicas() }
@@ -27,15 +27,16 @@ extension StateReplica {
         store.leave(payload.reduce(0) { $0 << 8 | UInt64($1) })
     }
 
-    // MARK: Farewells
+    // MARK: Announcing a clean shutdown
 
-    /// The program has ended, and this process is to do so soon.
+    /// Begins a clean shutdown, because the workload's program has exited and this process will exit soon.
     package mutating func leave(at now: Now, effects: inout [Effect]) {
         guard isServing, !gossip.peers.isEmpty else { return effects.append(.leads(false)) }
         isLeaving = true
     }
 
-    /// Once the last client is gone: says what the last change of this epoch is, and makes no more.
+    /// Once the last client has disconnected during shutdown, announces this epoch's last change to the peers and stops accepting
+    /// writes.
     mutating func bidFarewell(at now: Now) {
         guard isLeaving, isServing, server.clients.isEmpty else { return }
         commit(at: now)
@@ -78,7 +79,8 @@ extension StateReplica {
         }
     }
 
-    /// Runs each second: notes which replicas are present, and which are no longer waited for.
+    /// Runs every second. Records which replicas are connected, and logs those that have shut down cleanly and are no longer
+    /// waited for.
     mutating func noteAbsences(at now: Now) {
         store.note(present: gossip.peers.compactMap(\.replica), at: now.monotonic)
         for name in store.takeFarewells(at: now.monotonic) {
@@ -94,8 +96,8 @@ extension StateReplica {
         }
     }
 
-    /// Relays farewells to peers that missed them. Backs off to the 1st, 2nd, 4th, 8th … second, since a replica of an earlier
-    /// release doesn't understand them.
+    /// Relays shutdown announcements to peers that missed them. Backs off to the 1st, 2nd, 4th, 8th … second, because a replica
+    /// of an earlier release doesn't understand them.
     mutating func tellEnds() {
         let ended = store.ended
         let basis = ended.map(\.name) + gossip.peers.compactMap(\.replica)
@@ -147,7 +149,8 @@ extension ReplicaFacts {
         return found.sorted { $0.name < $1.name }
     }
 
-    /// - Returns: Why not; nil: it is done at the end of the turn.
+    /// Schedules a replica's permanent removal for the end of the turn. Returns an error message if that isn't allowed, and
+    /// otherwise nil.
     func forget(_ hash: UInt64) -> String? {
         guard let own = names.first, own.hash != hash else {
             return "a replica cannot forget itself: stop it, then run this command on another replica"
@@ -165,7 +168,7 @@ extension ReplicaFacts {
 }
 
 extension ReplicaLifecycle {
-    /// Nil for an unused index.
+    /// The status name that CRDT.REPLICAS shows, or nil for an unused index.
     fileprivate var name: String? {
         switch self {
         case .live: "live"

@@ -1,24 +1,25 @@
-// The epochs of a replica whose disk may have been set back to an older image.
+// Chooses epochs safely for a replica whose disk may have been rolled back to an older image.
 //
 // Theory of operation
 //
-//   Such a disk has forgotten the epochs that followed it, so counting on from its last one would use them again. A start
-//   therefore takes its epoch from the clock, unless the log knows a higher one.
+//   A rolled-back disk has lost the later epochs, so incrementing its last epoch would reuse them. A starting replica therefore
+//   derives its epoch from the clock, unless the log has a higher one.
 //
-//   A clock that is behind may still yield an epoch that the others have passed. The replica then ends its process, and the
-//   sidecar starts the next one, which takes a later epoch.
+//   A clock that is behind may still yield an epoch that the other replicas have already passed. The replica then exits, and the
+//   sidecar starts a new process, which chooses a later epoch.
 
 import Primitives
 
 extension StateReplica {
-    /// The first epoch that a start at this time may take. Its low bits are random, since two boots of one image on a machine
-    /// without a battery show nearly the same time.
+    /// Returns the lowest epoch for a start at `time`. Its low bits are random, because two boots of one disk image on a machine
+    /// without a clock battery see nearly the same time.
     static func leastEpoch(at time: WallTime, seed: UInt64) -> UInt32 {
         let steps = max(0, time.seconds - Limits.epochOriginSeconds) / 4
         return UInt32(min(steps * 16, Limits.clockEpochMaximum)) + UInt32(seed % 16)
     }
 
-    /// A peer refuses this replica. Its epoch may be too low if it came from a clock that has been put forward since.
+    /// Called when a peer rejects this replica. Restarts with a new epoch if the clock has jumped forward since this epoch was
+    /// derived from it, because the epoch may then be too low.
     mutating func doubtEpoch(at now: Now) {
         guard settings.takesEpochsFromClock, let begun = epochBegin,
             now.wall > begun.wall + (now.monotonic - begun.monotonic) + Limits.epochClockStep
@@ -26,7 +27,8 @@ extension StateReplica {
         giveUpEpoch(for: store.replica.epoch)
     }
 
-    /// Ends the process once the log has the epoch that is known to be used.
+    /// Records in the log that epoch `used` is taken. The process exits once that record is durable, so that it restarts with a
+    /// later epoch.
     mutating func giveUpEpoch(for used: UInt32) {
         guard restartRecord == nil, keepEpoch(used) else { return }
         restartRecord = lastRecord
@@ -44,10 +46,10 @@ extension StateReplica {
 }
 
 extension Limits {
-    /// The beginning of 2025. Epochs follow the clock for 33 years from then.
+    /// The start of 2025 in Unix time. Clock-derived epochs last for 33 years from then.
     static let epochOriginSeconds: Int64 = 1_735_689_600
-    /// Leaves room for 16 million starts after a clock that was far ahead.
+    /// The highest clock-derived epoch. This leaves room for 16 million starts after a clock that was far ahead.
     static let clockEpochMaximum: Int64 = 0xFF00_0000
-    /// A wall clock that gains this much on the monotonic one was set.
+    /// How much the wall clock must gain on the monotonic clock to count as having been set forward.
     static let epochClockStep = MonotonicTime.Duration.seconds(30)
 }

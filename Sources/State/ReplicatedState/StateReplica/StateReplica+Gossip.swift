@@ -1,4 +1,4 @@
-// The other replicas, and what their clients publish.
+// An eventually consistent replica's communication with its peers: gossip and published messages.
 
 import Primitives
 
@@ -22,7 +22,7 @@ extension StateReplica {
         early = []
     }
 
-    /// A message of another replica, as its `send` gave it.
+    /// Handles a message that another replica has emitted with its `send` effect.
     package mutating func received(
         _ message: [UInt8], from peer: InstanceID, at now: Now, effects: inout [Effect]
     ) {
@@ -37,7 +37,7 @@ extension StateReplica {
         take(&effects)
     }
 
-    /// Processes an input from `hear` once its turn has come. A message still begins with its kind.
+    /// Processes a gossip input once the store is available. A message's first byte is still its kind.
     mutating func handle(_ input: StateGossip.Input, at now: Now) {
         guard case .message(let peer, let message) = input else {
             switch input {
@@ -51,7 +51,7 @@ extension StateReplica {
         if message.first == Message.farewell {
             return hearFarewells(message.dropFirst(), from: peer, at: now)
         }
-        // Own changes come first: what is joined now must find them in the store.
+        // Commit local changes first, because they must be in the store before remote deltas are merged.
         commit(at: now)
         gossip.isSnapshotRunning = server.keyspace.large.isSnapshotRunning
         gossip(.message(from: peer, Array(message.dropFirst())), at: now)
@@ -61,9 +61,10 @@ extension StateReplica {
     /// The kinds of message, as given by the first byte.
     enum Message {
         static let gossip: UInt8 = 1
-        /// The channel's length in 4 bytes, big-endian, the channel, and what was published.
+        /// A published message: the channel's length (4 bytes, big-endian), the channel, and the payload.
         static let published: UInt8 = 2
-        /// Replicas that have ended in order, and the number of the last change of each. 3 to 5 are `StrongReplica`'s.
+        /// A list of replicas that have shut down cleanly, each with the number of its last change. Kinds 3 to 5 belong to
+        /// `StrongReplica`.
         static let farewell: UInt8 = 6
     }
 
@@ -102,14 +103,14 @@ extension StateReplica {
             }
         }
         if let used = gossip.usedEpoch { giveUpEpoch(for: used) }
-        // Update the connected replicas at once, since CRDT.FORGET checks them.
+        // Update the list of connected replicas immediately, because CRDT.FORGET checks it.
         if gossip.peers.count(where: { $0.replica != nil }) != facts.connected.count { noteReplicas() }
     }
 
     // MARK: Publish and subscribe
 
-    /// Messages that were published here go to the other replicas' subscribers too; whoever can't be
-    /// reached misses them, as a subscriber that isn't connected does.
+    /// Forwards locally published messages to the other replicas' subscribers. An unreachable replica misses them, as a
+    /// disconnected subscriber does.
     mutating func sendPublished() {
         guard !published.messages.isEmpty else { return }
         defer { published.messages.removeAll(keepingCapacity: true) }
@@ -126,7 +127,7 @@ extension StateReplica {
         }
     }
 
-    /// Has this replica follow `MessageRoutes`.
+    /// Enables routing of published messages to selected hosts; see `MessageRoutes`.
     package mutating func routeMessages() { routes = MessageRoutes() }
 
     private mutating func send(_ text: [UInt8], on channel: ByteString, to peers: [InstanceID]) {
@@ -153,14 +154,14 @@ extension StateReplica {
 final class PublishedMessages {
     var messages: [(channel: ByteString, message: ByteString)] = []
 
-    /// A message for other replicas.
+    /// Encodes a published message for sending to other replicas.
     static func encoded(_ text: [UInt8], on channel: ByteString) -> [UInt8] {
         var message = [StateReplica.Message.published]
         message.appendBigEndian(UInt32(truncatingIfNeeded: channel.count))
         return message + channel.bytes + text
     }
 
-    /// Decodes a message that was published at another replica, behind its kind.
+    /// Decodes a message that was published at another replica. `message` excludes the leading kind byte.
     static func read(_ message: ArraySlice<UInt8>) -> (channel: ByteString, message: ByteString)? {
         guard message.count >= 4 else { return nil }
         let count = message.prefix(4).reduce(0) { $0 << 8 | Int($1) }

@@ -52,13 +52,13 @@ extension StateReplica {
         var found = snapshot ?? StateImport()
         snapshot = nil
         do { try found.append(piece) } catch {
-            // Each chunk has its checksum, so that these bytes were written as they are.
+            // Each chunk has passed its checksum, so this is an unsupported format rather than corruption.
             return effects.append(.failed("cannot read the snapshot: \(error); update mesh"))
         }
         snapshot = found
     }
 
-    /// Once the snapshot, where there is one, has been read to its end.
+    /// Restores the store from the snapshot, if there is one. Called after the snapshot has been read completely.
     private mutating func restore(at now: Now) {
         guard let found = snapshot else { return }
         snapshot = nil
@@ -95,7 +95,7 @@ extension StateReplica {
         }
     }
 
-    /// Everything is read: a new epoch begins.
+    /// Starts a new epoch after the whole log has been read.
     private mutating func begin(_ opening: StateLogOpening, at now: Now) {
         if let damage = opening.damage { effects.append(.log(.error, "discarded damaged data: \(damage)")) }
         if opening.tornBytes > 0 {
@@ -114,11 +114,11 @@ extension StateReplica {
         keptDepartures = store.removed
         guard keepEpoch(epoch) else { return }
         phase = .beginning(record: lastRecord)
-        // `endTurn` flushes: jobs that were given before this one are still to be passed on.
+        // Only request the sync. `endTurn` flushes later, because earlier disk jobs must be passed on first.
         log.sync()
     }
 
-    /// - Returns: false where the log refuses it, which ends the replica.
+    /// Appends an epoch record to the log. Returns false if the log rejects it, which is fatal for the replica.
     mutating func keepEpoch(_ epoch: UInt32) -> Bool {
         lastEpoch = max(lastEpoch, epoch)
         var record: [UInt8] = []
@@ -134,7 +134,7 @@ extension StateReplica {
 
     private mutating func serve(at now: Now) {
         phase = .serving
-        // Write the amendments that were pending when the process ended amid remote changes.
+        // Write any follow-up changes (amendments) that were still pending when the last process exited while merging remote changes.
         if let amended = store.amend(at: now) {
             keep(store.committed)
             server.apply(amended, now: now)
@@ -168,7 +168,7 @@ extension StateReplica {
             return
         }
         isSnapshotWanted = false
-        // The records before go, and with them the one that says which epoch this is.
+        // Log the epoch again, because the snapshot replaces all earlier records, including the epoch record.
         guard keepEpoch(store.replica.epoch) else { return }
         if mergeKeeping == .wanted { mergeKeeping = .inSnapshot }
         export = SnapshotJob(store)
@@ -198,7 +198,7 @@ extension StateReplica {
     }
 }
 
-/// Sorts and encodes a copy of the store. Each run makes the next megabyte of the snapshot.
+/// A job that sorts and encodes a copy of the store. Each run produces the next megabyte of the snapshot.
 final class SnapshotJob: BackgroundJob, @unchecked Sendable {
     private var store: ReplicatedStore?
     private var export: StateExport?

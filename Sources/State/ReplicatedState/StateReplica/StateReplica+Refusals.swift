@@ -1,4 +1,4 @@
-// Reports refused messages of other replicas, in the log and in INFO.
+// Reports rejected messages from other replicas, in the log and in INFO.
 
 import Primitives
 
@@ -15,7 +15,7 @@ extension StateReplica {
             .log(.warning, "refused a message from replica \(peer): \(refusal.description)\(times)"))
     }
 
-    /// Under `conditional: warn` each conditional command is reported once.
+    /// Logs the server's notices, and under `conditional: warn` a warning for the first use of each conditional command.
     mutating func noteConditionals() {
         for text in server.takeNotices() { effects.append(.log(.warning, text)) }
         for name in server.takeWarnings() {
@@ -26,7 +26,7 @@ extension StateReplica {
         }
     }
 
-    /// Notes that a peer refuses this replica's changes.
+    /// Logs that a peer rejects this replica's changes.
     mutating func noteRefusal(isPermanent: Bool, by peer: InstanceID, at now: Now) {
         guard let more = refusals.note(.refusedBy, of: peer, at: now.monotonic) else { return }
         let times = more > 0 ? " (repeated \(more) more times)" : ""
@@ -52,14 +52,14 @@ extension StateReplica {
     }
 }
 
-/// A replica whose changes aren't taken, since their time lies too far ahead.
+/// A record of a replica whose changes are rejected because their timestamps are too far in the future.
 struct ClockRefusal: Sendable {
     /// The replica's highest counter that was seen at the time of the refusal.
     var counter: UInt64
     var milliseconds: Int64
 }
 
-/// Limits log lines about refusals: a refused message comes again every second, and is logged once a minute.
+/// Rate-limits log messages about rejections. A rejected message is resent every second, but is logged once a minute.
 package struct RefusalNotes: Sendable {
     private struct Name: Hashable {
         let peer: InstanceID
@@ -75,7 +75,7 @@ package struct RefusalNotes: Sendable {
 
     package init() {}
 
-    /// - Returns: How many refusals were suppressed since the last log line; nil if this one is suppressed too.
+    /// Records a rejection. Returns how many were suppressed since the last log message, or nil if this one is suppressed too.
     package mutating func note(_ refusal: GossipRefusal, of peer: InstanceID, at time: MonotonicTime)
         -> UInt64?
     {
@@ -104,7 +104,7 @@ extension GossipRefusal {
         case unknownPeer
         case tooManyPeers
         case otherGroup
-        /// The peer has refused this replica's message, rather than the reverse.
+        /// The peer has rejected this replica's message, rather than the reverse.
         case refusedBy
     }
 

@@ -1,5 +1,5 @@
-// An eventual replica of a workload's state: its clients' commands, the replicated store behind them, the log that keeps it, and
-// the gossip that brings it to the others.
+// An eventually consistent replica of a workload's state. It combines the command server, the replicated store, the durable log,
+// and the gossip with other replicas.
 //
 // Theory of operation
 //
@@ -7,19 +7,18 @@
 //                       ▲                            ▲     │
 //                       └──────── mutations ─────────┘     └── delta ──▶ StateGossip ◀──▶ replicas
 //
-//   A shell hands in what happens and carries out the effects; `endTurn` closes each turn of its loop. Then
-//   what the clients' commands changed becomes one delta, which goes to the log and to the replicas, and the
-//   answers may leave: at once, or, under `fsync: always`, when the log says that the delta is on disk.
-//   Answers keep the order in which they were given, so that one which waits holds up those behind it.
+//   The I/O shell passes in events and performs the effects, and calls `endTurn` after each turn of its loop. The clients'
+//   changes then become one delta, which goes to the log and to the other replicas. Replies are sent immediately or, under
+//   `fsync: always`, once the delta is on disk. Replies stay in order, so a waiting reply delays later ones.
 //
-//   What replicas send is joined, put into the log and shown to the clients. The log holds deltas, own and
-//   others', and to join them again changes nothing; so a snapshot of the store, taken while deltas go on,
-//   and the deltas behind it make the store again, in whatever state the process died. A whole state that was
-//   taken over from another replica is in no record: a snapshot follows, and answers wait for that too.
+//   Deltas from other replicas are merged, logged and made visible to clients. The log holds local and remote deltas, and merging
+//   a delta again has no effect. So a snapshot taken while deltas keep arriving, plus the later deltas, recreates the store after
+//   any crash. A whole state transferred from another replica is in no log record, so it triggers a snapshot, and replies wait
+//   for that too.
 //
-//   Each start takes a new epoch of the replica's name, which is on disk before the first command runs. So no
-//   dot is ever used twice, though the last deltas of the epoch before may have reached others and not the
-//   disk: they come back as another replica's.
+//   Each start uses a new epoch of the replica's ID, which is on disk before the first command runs. So no dot (change ID) is
+//   ever reused, even if the previous epoch's last deltas reached other replicas but not the disk. They come back as another
+//   replica's changes.
 
 import Primitives
 
@@ -29,22 +28,22 @@ package struct StateReplica {
         case send([UInt8], to: InstanceID)
         /// A local client has published a message for other workloads.
         case published(ByteString, to: ByteString)
-        /// Clients are served from here on.
+        /// The replica is ready to serve clients.
         case ready
-        /// Whether the others depend on this replica: it gives that away before an orderly end.
+        /// Reports whether other replicas depend on this one. A replica gives up that role before a clean shutdown.
         case leads(Bool)
-        /// The log can't be opened, or an answer can't be kept: the process must end.
+        /// The log can't be opened or a change can't be saved, so the process must exit.
         case failed(String)
         case log(LogLevel, String)
-        /// For the log, and for the person at the terminal, where there is one.
+        /// A message for the log, and also for the user's terminal if there is one.
         case told(String)
-        /// The current problem of a strong state's group; nil once it is resolved.
+        /// The current problem of the Raft group under strong consistency, or nil once it is resolved.
         case troubled(GroupTrouble?)
         case closed
     }
 
     package struct Settings: Sendable {
-        /// This replica's permanent name, from its directory and the identity.
+        /// This replica's permanent name, derived from its data directory and its workload identity.
         package var name: [UInt8]
         package var group: StateGroup
         package var fsync: StateLogConfiguration.FsyncPolicy
@@ -52,9 +51,9 @@ package struct StateReplica {
         /// A random seed for the keyspace's hashes and random choices.
         package var seed: UInt64
         package var segmentBytes: Int
-        /// The group in the file headers of the workload's other kind of state.
+        /// The group ID that the workload's files have under the other consistency mode, used to explain a mismatch.
         package var otherFiles: StateGroup?
-        /// Whether a start takes its epoch from the clock (StateReplica+Epochs.swift), or counts on from the last one.
+        /// Whether a start derives its epoch from the clock (StateReplica+Epochs.swift), instead of incrementing the last one.
         package var takesEpochsFromClock = false
 
         package init(
@@ -72,10 +71,10 @@ package struct StateReplica {
 
     enum Phase {
         case opening
-        /// The new epoch is on its way to the disk.
+        /// The replica is waiting for its new epoch's record to become durable.
         case beginning(record: UInt64)
         case serving
-        /// The replica has said farewell, and makes no more changes.
+        /// The replica has announced its shutdown, and makes no more changes.
         case left
         case closing
         case ended
@@ -84,43 +83,44 @@ package struct StateReplica {
     package internal(set) var server: StateServer
     package var store: ReplicatedStore
     package var gossip: StateGossip
-    /// Replicas that came before the own log was read.
+    /// Peers that connected before the local log had been read.
     var early: [InstanceID] = []
     package internal(set) var log: StateLog
     var phase = Phase.opening
     let settings: Settings
-    /// The highest epoch of the own name that the log knows.
+    /// The highest epoch of this replica that the log contains.
     var lastEpoch: UInt32 = 0
     var epochBegin: Now?
-    /// The process ends when this record is on the disk, since the others have passed its epoch.
+    /// The log record after whose sync the process exits, because other replicas have seen a later epoch of this replica.
     var restartRecord: UInt64?
-    /// Replicas that won't come back, as the log knows it.
+    /// The permanently removed replicas that are already recorded in the log.
     var keptDepartures: Set<UInt64> = []
-    /// Replicas whose changes wait for the clocks.
+    /// Replicas whose changes are rejected because their clocks are ahead.
     var clockRefusals: [ReplicaID: ClockRefusal] = [:]
     var refusals = RefusalNotes()
-    /// The process is to end soon.
+    /// Whether a clean shutdown has begun.
     var isLeaving = false
-    /// The ended replicas and the peers that were told of them, and for how many rounds.
+    /// The backoff state for relaying shutdown announcements: the stopped replicas and current peers, and the rounds since that
+    /// list changed.
     var endsTold: (basis: [ReplicaID], rounds: Int) = ([], 0)
-    /// The size at which the log of a replica without peers is next collected.
+    /// The size of the delta log at which a replica without peers next collects garbage.
     var loneWeight = Limits.loneLogBytes
     let facts = ReplicaFacts()
     let published = PublishedMessages()
-    /// Nil where every published message goes to all replicas.
+    /// The routing of published messages, or nil if every message goes to all replicas.
     var routes: MessageRoutes?
     var hooks: StateHooks
-    /// The log has outgrown its snapshot, or the store holds what no record of the log says.
+    /// Whether a snapshot is needed, because the log has outgrown the last one or the store has data that isn't in the log.
     var isSnapshotWanted = false
     var mergeKeeping = MergeKeeping.kept
-    /// The snapshot that is read, while the log opens.
+    /// The snapshot being read while the log opens.
     var snapshot: StateImport?
-    /// The snapshot that is written.
+    /// The job that encodes the snapshot being written.
     var export: SnapshotJob?
     var background = ReplicaBackground()
-    /// Answers that wait for the disk, in their order.
+    /// Replies that are waiting for their changes to reach the disk, in order.
     var held: [HeldAnswer] = []
-    /// The last record of the log that the answers of this turn follow upon, and how far the disk is.
+    /// The number of the last log record that this turn's replies depend on, and of the last durable record.
     var lastRecord: UInt64 = 0
     var durable: UInt64 = 0
     var effects: [Effect] = []
@@ -136,9 +136,9 @@ package struct StateReplica {
 
     enum RecordType {
         static let delta: UInt8 = 1
-        /// An epoch that the own replica has begun: 4 bytes, big-endian.
+        /// A record of an epoch that this replica has begun: 4 bytes, big-endian.
         static let epoch: UInt8 = 2
-        /// A replica that won't come back: the hash of its name, 8 bytes, big-endian.
+        /// A record of a permanently removed replica: the hash of its name, 8 bytes, big-endian.
         static let departure: UInt8 = 3
         /// A replica that has shut down cleanly: the hash of its name, and its epoch.
         static let end: UInt8 = 4
@@ -168,9 +168,9 @@ package struct StateReplica {
         return false
     }
 
-    // MARK: Life
+    // MARK: Lifecycle
 
-    /// Reads the log. `ready` or `failed` follows.
+    /// Starts reading the log. A `ready` or `failed` effect follows.
     package mutating func open(at now: Now, effects: inout [Effect]) {
         var jobs: [StateLogEffect] = []
         log.open(effects: &jobs)
@@ -178,7 +178,7 @@ package struct StateReplica {
         take(&effects)
     }
 
-    /// Writes what isn't written, and that the log ended in order; then `closed`.
+    /// Writes all pending records and a clean shutdown marker. A `closed` effect follows.
     package mutating func close(at now: Now, effects: inout [Effect]) {
         background.closesNext = background.job != nil
         if background.closesNext { return }
@@ -201,9 +201,9 @@ package struct StateReplica {
         take(&effects)
     }
 
-    // MARK: Time and turns
+    // MARK: Timers and event loop turns
 
-    /// Runs due timers, and sends this turn's changes on their way.
+    /// Runs due timers, and sends this turn's changes to the log and to the other replicas.
     package mutating func endTurn(at now: Now, effects: inout [Effect]) {
         if background.closesNext, let job = background.job, job.isDone {
             takeBack(from: job, at: now)
@@ -236,7 +236,7 @@ package struct StateReplica {
         take(&effects)
     }
 
-    /// The disk is slower than the changes: clients and replicas wait, and nothing more piles up here.
+    /// Whether the disk backlog exceeds its limit, in which case clients and other replicas must wait.
     var isBehind: Bool { log.unwrittenBytes > Limits.replicatedBacklogBytesMaximum }
 
     package mutating func nextDeadline() -> MonotonicTime? {
@@ -252,7 +252,7 @@ package struct StateReplica {
     }
 }
 
-// MARK: - Changes
+// MARK: - Committing and applying changes
 
 extension StateReplica {
     /// Sends the clients' changes to the log and to the other replicas.
@@ -271,7 +271,7 @@ extension StateReplica {
 
     /// Applies the store's corrections, which the keyspace couldn't know when it ran the command.
     private mutating func correct(at now: Now) {
-        // A command's job would overwrite them with its copies.
+        // Wait while a command runs in a background job, because its results would overwrite the corrections.
         guard !store.corrections.isEmpty, server.background.command == nil else { return }
         let corrections = store.corrections
         store.corrections = []
@@ -281,26 +281,27 @@ extension StateReplica {
     /// Makes other replicas' changes visible to the clients.
     mutating func show(_ mutations: [Mutation], at now: Now) {
         guard !mutations.isEmpty else { return }
-        // First, so that what a woken client changes comes after.
+        // Commit pending local changes first, so that the changes of clients that these mutations wake come afterwards.
         commit(at: now)
         server.apply(mutations, now: now)
     }
 
-    /// Logs a delta. The change has happened, so it is never refused; `isBehind` and the refusal of writes bound the backlog.
+    /// Appends a delta to the log. The change is already applied, so there is no backpressure here; `isBehind` and rejecting
+    /// writes bound the backlog.
     mutating func keep(_ delta: [UInt8], checksum: UInt32? = nil) {
         do {
             lastRecord = try log.append(delta, type: RecordType.delta, isReserved: true, checksum: checksum)
         } catch {
-            // The store has it already, so that an answer would promise what a restart forgets.
+            // Fail, because the store already has the change, and a reply would confirm a write that a restart loses.
             effects.append(.failed("cannot save a change: \(error)"))
         }
     }
 }
 
-// MARK: - Answers
+// MARK: - Replies
 
 extension StateReplica {
-    /// Visits the answers that may leave.
+    /// Passes the replies that may be sent now to `visit`. Under `fsync: always`, replies wait until their changes are durable.
     package mutating func takeOutput(
         _ visit: (ClientID, UnsafeRawBufferPointer, _ closes: Bool) -> Void
     ) {
@@ -312,10 +313,12 @@ extension StateReplica {
             server.takeOutput(visit)
         }
     }
-    /// Answers that have seen a job's changes stay in the server until those are on the disk.
+    /// The log record that must be durable before the current replies are sent. Replies that reflect a background job's changes
+    /// stay in the server until those are on disk.
     private var awaitedRecord: UInt64 { background.records?.before ?? lastRecord }
 
-    /// On a full disk, holds only the answers to writes made before that was known, and later answers on the same connections.
+    /// Holds the server's replies until their changes are durable. If the disk is full, only the replies to earlier writes, and
+    /// later replies on the same connections, are held.
     private mutating func hold(_ visit: (ClientID, UnsafeRawBufferPointer, _ closes: Bool) -> Void) {
         let record = awaitedRecord
         let isFull = server.writeRefusal != nil
@@ -341,7 +344,7 @@ extension StateReplica {
 }
 
 extension ArraySlice<Mutation> {
-    /// How many of them one delta takes: all, unless they are larger than what a record holds.
+    /// The number of leading mutations that fit in one delta: all of them, unless they exceed the size of a log record.
     var countForDelta: Int {
         var bytes = 0
         for (index, mutation) in enumerated() {

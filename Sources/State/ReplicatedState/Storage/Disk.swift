@@ -1,19 +1,17 @@
-// The interface between the core and the disk: one directory of files, worked by one thread in the sidecar, and by a simulated
-// disk in the tests.
+// The interface between the core and the disk: one directory of files, accessed by one thread in the sidecar, and simulated in
+// the tests.
 //
 // Theory of operation
 //
-//   The core gives jobs, as effects, each a list of operations. The disk performs jobs in the order in
-//   which they were given, a job's operations in their order, one after the other, and stops a job at its
-//   first failure. It hands back one outcome per job, in the same order. So "write, then sync, then say
-//   so" is one job and one crossing between threads, and nothing has to be locked.
+//   The core emits jobs as effects, each a list of operations. The disk performs the jobs, and each job's operations, strictly in
+//   order, and stops a job at its first failure. It returns one outcome per job, in the same order. So "write, then sync, then
+//   report" is one job and one handoff between threads, and needs no locks.
 //
-//   What the core believes of a disk, and no more: what was written before a sync that succeeded is there
-//   after any crash; a rename or removal is there after the directory's next sync; after a crash, each byte
-//   of a write that wasn't synced is either as before or as written; a read may return anything, since
-//   disks rot. After a sync that failed nothing is known of what it was to make durable: the kernel may
-//   have dropped it and report success the next time (Rebello et al. 2020, "Can Applications Recover from
-//   fsync Failures?"), so it is never repeated.
+//   The core assumes only the following. Data written before a successful sync survives any crash. A rename or removal is durable
+//   after the directory's next sync. After a crash, each byte of an unsynced write has either its old or its new value. A read
+//   may return anything, because disks degrade. After a failed sync, the state of the data is unknown: the kernel may have
+//   dropped it and report success the next time (Rebello et al. 2020, "Can Applications Recover from fsync Failures?"). So a
+//   failed sync is never retried.
 
 package struct DiskJobID: Hashable, Sendable {
     package var number: UInt64
@@ -32,22 +30,22 @@ package struct DiskJob: Equatable, Sendable {
 
 /// An operation in the disk's directory. `file` is a plain name, without a slash.
 package enum DiskOperation: Hashable, Sendable {
-    /// Answers `files`: every plain file of the directory.
+    /// Lists every regular file in the directory. The answer is `files`.
     case list
-    /// Answers `bytes`: fewer than `count` where the file ends before. A file that isn't there is empty.
+    /// Reads up to `count` bytes, fewer at the end of the file. The answer is `bytes`. A missing file reads as empty.
     case read(file: String, offset: Int, count: Int)
-    /// All of it, or a failure. Makes the file where there is none, and never shortens it.
+    /// Writes all the bytes or fails. Creates the file if necessary, and never truncates it.
     case write(file: String, offset: Int, [UInt8])
-    /// Makes the file where there is none, `size` bytes long at least, all of them allocated on the disk, so that a write inside
-    /// needs no more space and a sync no metadata.
+    /// Creates the file if necessary and allocates at least `size` bytes, so that writes within them need no more space and syncs
+    /// need no metadata update.
     case preallocate(file: String, size: Int)
-    /// All that was written to the file is durable (fdatasync). A file that isn't there is a failure.
+    /// Makes all data written to the file durable (fdatasync). Fails if the file doesn't exist.
     case sync(file: String)
-    /// Replaces what is there under the new name.
+    /// Renames a file, replacing any file with the new name.
     case rename(from: String, to: String)
-    /// A file that isn't there is no failure.
+    /// Removes a file. Succeeds if the file doesn't exist.
     case remove(file: String)
-    /// All renames, removals and new files so far are durable.
+    /// Makes all previous renames, removals and file creations durable.
     case syncDirectory
 }
 
@@ -69,13 +67,13 @@ package struct DiskFile: Hashable, Sendable {
 
 package struct DiskFailure: Error, Hashable, Sendable {
     package enum Kind: Sendable {
-        /// ENOSPC, EDQUOT: it may pass.
+        /// The disk is full or a quota is exceeded (ENOSPC, EDQUOT), which may be temporary.
         case noSpace
-        /// No permission: the file itself may be whole.
+        /// Permission was denied. The file itself may be intact.
         case barred
-        /// No memory or descriptor: the file itself may be whole.
+        /// The process is out of memory or file descriptors. The file itself may be intact.
         case exhausted
-        /// Anything else: the disk, or the directory, isn't what it was.
+        /// Any other error, after which the disk or directory can't be trusted.
         case failed
     }
     package var kind: Kind

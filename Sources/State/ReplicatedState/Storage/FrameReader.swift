@@ -1,24 +1,24 @@
 import Primitives
 
-/// Reads the frames of one file, a piece of it at a time.
+/// Reads the frames of one file incrementally.
 ///
-/// The caller performs `read`, hands the bytes to `add`, and takes frames with `next` until more bytes are
-/// needed. It never holds more than one piece, or one frame where a frame is larger.
+/// The caller performs `read`, passes the bytes to `add`, and calls `next` until it needs more bytes. The reader buffers at most
+/// one read, or one frame if that is larger.
 struct FrameReader {
     enum Step: Equatable {
         case frame(StateFrame)
         case needsMore
         /// No valid frame stands at `offset`.
         case invalid
-        /// Nothing stands at `offset`: the file's end, or `end`.
+        /// The bytes at `offset` aren't a valid frame.
         case end
     }
 
     let file: String
     let seed: UInt32
-    /// Where frames stop: the file's size, or less.
+    /// The reader has reached the end of the file or of its range.
     let end: Int
-    /// The offset of the next frame.
+    /// The offset at which reading stops, which is at most the file's size.
     private(set) var offset: Int
     private var buffer: [UInt8] = []
     private var used = 0
@@ -39,8 +39,9 @@ struct FrameReader {
         return .read(file: file, offset: start, count: max(0, min(wanted, end - start)))
     }
 
-    /// - Returns: the bytes of the frames that were taken since the last call, as they stand in the file,
-    ///   and where.
+    /// Adds the result of a read.
+    ///
+    /// - Returns: the raw bytes of the frames consumed since the last call, and their offset in the file.
     mutating func add(_ bytes: [UInt8]) -> (offset: Int, bytes: [UInt8]) {
         let taken = Array(buffer[..<used])
         let start = offset - used
@@ -51,7 +52,7 @@ struct FrameReader {
         return (start, taken)
     }
 
-    /// - Parameter sequence: which the next frame must have.
+    /// Parses the next frame, which must have the number `sequence` unless that is nil.
     mutating func next(sequence: UInt64?) -> Step {
         if offset >= end { return .end }
         let parsed = buffer.withUnsafeBytes {
@@ -76,16 +77,16 @@ struct FrameReader {
 struct TailScan {
     enum Step: Equatable {
         case needsMore
-        /// A valid frame proves that the record it misses was durable once.
+        /// The log is corrupt: this later, valid frame proves that the missing record had been durable.
         case corrupt(StateFrame, offset: Int)
-        /// The rest is of no consequence. Valid frames that were never durable end at `deadEnd`.
+        /// The tail is an interrupted write and can be discarded. Valid frames that were never durable end at `deadEnd`.
         case torn(deadEnd: Int)
     }
 
     let file: String
-    /// Where the missing record should stand.
+    /// The offset at which the missing record was expected.
     let from: Int
-    /// The record that isn't there.
+    /// The sequence number of the missing record.
     let missing: UInt64
     private let seed: UInt32
     private let end: Int
@@ -140,7 +141,8 @@ struct TailScan {
         return .torn(deadEnd: deadEnd)
     }
 
-    /// Most of what a recycled segment holds is passed over here, without a checksum.
+    /// Returns whether `head` could start a relevant frame. This cheap test skips most old data in a recycled segment without a
+    /// checksum.
     private func isCandidate(_ head: StateFrame.Head) -> Bool {
         head.isPlausible && head.sequence >= missing
             && head.sequence - missing <= UInt64(end / StateFrame.headBytes)

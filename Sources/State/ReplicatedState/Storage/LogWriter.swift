@@ -1,25 +1,25 @@
 import Primitives
 
-/// Writes records into segments, one job at a time: what comes while a job runs goes with the next one.
+/// Writes records into log segments, one disk job at a time. Records appended while a job runs go into the next job.
 struct LogWriter {
     private let configuration: StateLogConfiguration
-    /// The last one is written to, unless `end` is nil.
+    /// The log's segments, oldest first. The last one is open for writing, unless `end` is nil.
     private(set) var segments: [StateSegment]
-    /// Where the next frame goes; nil: no segment is open.
+    /// The offset of the next frame in the open segment, or nil if no segment is open.
     private(set) var end: Int?
-    /// The last record that was appended, and the last that is durable.
+    /// The sequence numbers of the last appended record and of the last durable record.
     private(set) var last: UInt64
     private(set) var durable: UInt64
-    /// Since the last snapshot.
+    /// The number of bytes written to the log since the last snapshot.
     var bytesSinceSnapshot = 0
     private(set) var unwrittenBytes = 0
     private(set) var syncs: UInt64 = 0
-    /// A preallocated segment exists under the name `spare`.
+    /// Whether a preallocated segment exists under the name `spare`.
     var isSpareReady = false
-    /// A write has found no space, and waits for some.
+    /// Whether a write has failed for lack of space and is waiting to be retried.
     private(set) var isStuck = false
     private var isRetrying = false
-    /// All that was appended is made durable soon, whatever the policy.
+    /// Whether all appended records must be synced by the next job, regardless of the fsync policy.
     var isSyncWanted = false
 
     private var highestNumber: UInt64
@@ -28,12 +28,12 @@ struct LogWriter {
     private var flight: Flight?
     private var unsyncedSince: MonotonicTime?
 
-    /// The job that runs.
+    /// The disk job in progress.
     private struct Flight {
         var operations: [DiskOperation] = []
         var through: UInt64
         var syncs = false
-        /// The last record that an older segment's sync makes durable.
+        /// The last record that becomes durable through this job's sync of the previous segment.
         var closed: UInt64 = 0
         var frameBytes = 0
         var segment: StateSegment?
@@ -50,15 +50,15 @@ struct LogWriter {
         highestNumber = recovered.highestNumber
     }
 
-    /// A job runs that makes records durable.
+    /// Whether a job that syncs records is in progress.
     var isSyncing: Bool { !isStuck && flight?.syncs == true }
-    /// A job runs that only writes, and nothing waits for its end.
+    /// Whether the job in progress only writes, and no other records are waiting for it.
     var isOnlyWriting: Bool {
         guard let flight, pending.isEmpty, !isStuck else { return false }
         return !flight.syncs && flight.segment == nil
     }
     var isIdle: Bool { flight == nil && pending.isEmpty }
-    /// All that was appended survives a crash.
+    /// Whether all appended records are durable, a segment is open, and no job is in progress.
     var isSettled: Bool { isIdle && durable == last && end != nil }
 
     mutating func append(_ payload: [UInt8], type: UInt8, checksum: UInt32?) -> UInt64 {
@@ -68,15 +68,16 @@ struct LogWriter {
         return last
     }
 
-    /// When a sync is due that nothing else causes.
+    /// The time at which the `interval` fsync policy requires the next sync, or nil if none is pending.
     var syncDeadline: MonotonicTime? {
         guard case .interval(let duration) = configuration.fsync, flight == nil else { return nil }
         return unsyncedSince.map { $0 + duration }
     }
 
-    // MARK: Jobs
+    // MARK: Building disk jobs
 
-    /// Nil where nothing is to be done, or a job runs, or there is no room.
+    /// Returns the operations of the next disk job. Returns nil if there is nothing to do, a job is in progress, or a needed
+    /// spare segment isn't ready.
     mutating func nextJob(at now: MonotonicTime) -> [DiskOperation]? {
         guard flight == nil else { return nil }
         var flight = Flight(through: given)
@@ -114,7 +115,7 @@ struct LogWriter {
         }
     }
 
-    /// The old segment is durable before the new one's header tells that it ended there.
+    /// Turns the spare into a new segment. The old segment is synced first, because the new header records where it ended.
     private mutating func beginSegment(for bytes: Int, _ flight: inout Flight) {
         if end != nil, let old = segments.last {
             flight.operations.append(.sync(file: old.file))
@@ -142,7 +143,7 @@ struct LogWriter {
         isSpareReady = false
     }
 
-    /// Writes as many frames as the segment and one batch have room for, with one write.
+    /// Adds a write of as many pending frames as fit in the segment and in one batch.
     private mutating func writeFrames(_ flight: inout Flight) {
         guard let segment = flight.segment ?? segments.last, let start = flight.end ?? end else { return }
         var bytes: [UInt8] = []
@@ -159,7 +160,7 @@ struct LogWriter {
                 sequence: given, lag: UInt32(clamping: given - durable), type: record.type,
                 payload: record.payload)
             if let checksum = record.checksum, needed > Limits.stateBatchBytesMaximum {
-                // The record is alone in its batch, and is neither copied nor read here.
+                // Write a large record with a precomputed checksum as a batch of its own, without copying or reading its payload.
                 var offset = start
                 for piece in frame.pieces(seed: segment.seed, payloadChecksum: checksum) where !piece.isEmpty
                 {
@@ -182,16 +183,18 @@ struct LogWriter {
         flight.end = start + bytes.count
     }
 
-    // MARK: Outcomes
+    // MARK: Handling job outcomes
 
-    /// - Returns: what is to be done again later, when there is space; or why the process must end.
+    /// Handles the outcome of the job in progress.
+    ///
+    /// - Returns: nil on success. After a `noSpace` failure the job is retried later; any other failure is fatal.
     mutating func finish(_ outcome: DiskOutcome, at now: MonotonicTime) -> DiskFailure? {
         guard var flight else { return nil }
         if let failure = outcome.failure {
             let failed = flight.operations.dropFirst(outcome.answers.count).first
             if case .sync? = failed { return DiskFailure(.failed, detail: failure.detail) }
             guard failure.kind == .noSpace else { return failure }
-            // Until the segment has its name, all is done again: the spare may be another file by then.
+            // Until the new segment has been renamed, retry the whole job, because the spare may be a different file by then.
             let done = flight.operations[..<outcome.answers.count]
             if flight.segment == nil || done.contains(where: \.isRename) {
                 flight.operations.removeFirst(done.count)
@@ -222,7 +225,7 @@ struct LogWriter {
         return nil
     }
 
-    /// The rest of the job that found no space.
+    /// Returns the remaining operations of the job that failed for lack of space, or nil if no retry is needed.
     mutating func retry() -> [DiskOperation]? {
         guard isStuck, !isRetrying, let flight else { return nil }
         isRetrying = true
@@ -231,10 +234,10 @@ struct LogWriter {
 
     // MARK: Compaction
 
-    /// Forgets the segments that hold no record after `sequence`, oldest first.
+    /// Drops the segments that hold no record after `sequence`, oldest first.
     ///
-    /// - Parameter recycles: one of them may become the spare.
-    /// - Returns: what removes them, and whether one becomes the spare.
+    /// - Parameter recycles: whether one of them may become the spare segment.
+    /// - Returns: the operations that remove the files, and whether one becomes the spare.
     mutating func compact(through sequence: UInt64, recycles: Bool) -> ([DiskOperation], Bool) {
         var operations: [DiskOperation] = []
         var isRecycled = !recycles

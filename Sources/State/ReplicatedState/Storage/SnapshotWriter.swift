@@ -1,6 +1,6 @@
 import Primitives
 
-/// Writes one snapshot under a name of its own, and gives it its right name when all of it is durable.
+/// Writes one snapshot to a temporary file, and renames it once it is fully durable.
 struct SnapshotWriter {
     enum Outcome: Equatable {
         case goesOn
@@ -18,8 +18,8 @@ struct SnapshotWriter {
     private var unsyncedBytes = 0
     private var flight: [DiskOperation] = []
     private var flightBytes = 0
-    /// All chunks have come; records up to here must be durable before the snapshot is, since it may
-    /// include what they did.
+    /// The last log record when the final chunk arrived, or nil before that. The log must be durable up to it before the snapshot
+    /// is, because the snapshot may include those records' effects.
     private(set) var barrier: UInt64?
     private var isLast = false
 
@@ -42,7 +42,9 @@ struct SnapshotWriter {
 
     mutating func end(after last: UInt64) { barrier = last }
 
-    /// - Parameter durable: the log's last durable record, nil where it has no segment.
+    /// Returns the operations of the next disk job, or nil if none can start.
+    ///
+    /// - Parameter durable: the log's last durable record, or nil if the log has no open segment.
     mutating func nextJob(durable: UInt64?) -> [DiskOperation]? {
         guard flight.isEmpty else { return nil }
         let file = StateFile.unfinishedSnapshot.name
@@ -57,7 +59,7 @@ struct SnapshotWriter {
         flightBytes = unwritten.count
         unsyncedBytes += flightBytes
         unwritten = []
-        // Small syncs, so that the log's own never waits behind a large one.
+        // Sync in small steps, so that the log's sync never waits behind a large one.
         if isLast || unsyncedBytes >= Limits.stateSnapshotUnwrittenBytesMaximum {
             flight.append(.sync(file: file))
             unsyncedBytes = 0
@@ -78,7 +80,7 @@ struct SnapshotWriter {
             return isLast ? .done(through: through, bytes: offset) : .goesOn
         }
         switch flight.dropFirst(outcome.answers.count).first {
-        // Whether the new name stands is unknown then; the next start finds out.
+        // If the directory sync fails, it is unknown whether the rename is durable. The next start finds out.
         case .syncDirectory?: return .crash(failure)
         case .list?, .read?, .write?, .preallocate?, .sync?, .rename?, .remove?, nil:
             return failure.kind == .noSpace ? .failed(failure) : .crash(failure)

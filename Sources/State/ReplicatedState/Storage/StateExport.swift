@@ -1,14 +1,13 @@
-// A whole state as one stream of bytes, for backups and for moving it.
+// Exports a whole state as one byte stream, for backups and migration.
 //
 // Theory of operation
 //
-//   The format is that of StateFrame.swift: a header of kind `export`, whose number and sequence are zero;
-//   the snapshot's chunks, numbered from 0; the records behind it, each with the sequence after the one
-//   before it; an end, whose sequence is the number of all frames before it. A stream without its end isn't
-//   whole, and nothing may follow it.
+//   The format is that of StateFrame.swift. A header of kind `export`, whose number and sequence are zero, is followed by the
+//   snapshot's chunks, numbered from 0, and then by the later records, with consecutive sequence numbers. The end frame's
+//   sequence is the number of frames before it. A stream without an end frame is incomplete, and nothing may follow that frame.
 //
-//   Sequences are the log's own. To import, an owner opens an empty directory, gives the chunks as a snapshot,
-//   and appends the records, which get new ones.
+//   Records carry their sequence numbers from the log. To import, the caller opens an empty directory, writes the chunks as a
+//   snapshot, and appends the records, which get new numbers.
 
 import Primitives
 
@@ -23,7 +22,7 @@ package struct StateExportWriter: Sendable {
         unread = header.encoded()
     }
 
-    /// Chunks go before records.
+    /// Appends a snapshot chunk. All chunks must precede the records.
     package mutating func append(chunk: [UInt8]) {
         append(StateFrame(sequence: frames, type: StateFrame.chunkType, payload: chunk))
     }
@@ -36,7 +35,7 @@ package struct StateExportWriter: Sendable {
         append(StateFrame(sequence: frames, type: StateFrame.endType, payload: []))
     }
 
-    /// Takes the bytes that were written since the last call.
+    /// Removes and returns the bytes produced since the last call.
     package mutating func take() -> [UInt8] {
         defer { unread = [] }
         return unread
@@ -53,7 +52,7 @@ package struct StateExportReader: Sendable {
         case group(StateGroup)
         case chunk([UInt8])
         case record(type: UInt8, payload: [UInt8])
-        /// All of it was read.
+        /// The end of the export was reached.
         case end
     }
 
@@ -69,7 +68,7 @@ package struct StateExportReader: Sendable {
     private var offset = 0
     private var seed: UInt32?
     private var frames: UInt64 = 0
-    /// The last record's; nil before the first.
+    /// The sequence number of the last record read, or nil before the first.
     private var sequence: UInt64?
     private var isEnded = false
 
@@ -81,7 +80,7 @@ package struct StateExportReader: Sendable {
         buffer += bytes
     }
 
-    /// Nil until more bytes come.
+    /// Returns the next item, or nil if more bytes are needed.
     package mutating func next() throws(Malformed) -> Item? {
         guard let seed else { return try readHeader() }
         guard !isEnded else {
@@ -103,7 +102,7 @@ package struct StateExportReader: Sendable {
         }
     }
 
-    /// To be called where the bytes end.
+    /// Checks that the export was complete. Call this at the end of the input.
     package func finish() throws(Malformed) {
         guard isEnded else { throw Malformed(offset: offset, reason: "unexpected end of file") }
         if used < buffer.count { throw Malformed(offset: offset, reason: "unexpected trailing data") }

@@ -1,33 +1,33 @@
-// The two building blocks of every file of the state: a header, and frames behind it.
+// The two building blocks of every state file: a header, followed by frames.
 //
 // Theory of operation
 //
-//   All numbers are little endian. A header has 64 bytes and stands at the start of its file:
+//   All numbers are little-endian. A file starts with a 64-byte header:
 //
 //     0   8  "MESHLOG" (segment), "MESHSNP" (snapshot), "MESHEXP" (export), "MESHEND" (clean shutdown),
 //            and the version, 1
-//     8   8  size        segment: bytes preallocated, the header's sector included
-//                        clean shutdown: the offset behind the last frame; else 0
-//     16 16  group       to which group of replicas the state belongs
-//     32  8  number      segment, clean shutdown: the segment's number, never used twice; else 0
+//     8   8  size        segment: bytes preallocated, including the header's sector
+//                        clean shutdown: the offset after the last frame; else 0
+//     16 16  group       the group of replicas to which the state belongs
+//     32  8  number      segment, clean shutdown: the segment's number, never reused; else 0
 //     40  8  sequence    segment: of its first record; else: of the last record that is included
 //     48 12  zero
 //     60  4  CRC32C of bytes 0 to 59
 //
-//   Frames follow: in a segment from offset 512, so that no write shares the header's sector, in the
-//   streams directly at 64. A frame begins at a multiple of 8:
+//   In a segment, frames start at offset 512, so that no write shares the header's sector. In snapshots and exports they start at
+//   offset 64. Each frame is aligned to 8 bytes:
 //
-//     0   4  CRC32C of the header's 4 bytes of checksum, then bytes 4 to the end of the frame
+//     0   4  CRC32C of the header's 4 checksum bytes, followed by bytes 4 to the end of the frame
 //     4   4  length of the payload, at most `Limits.statePayloadBytesMaximum`
-//     8   8  sequence    of the record; of a chunk its place, from 0; of the end how many frames precede
-//     16  4  lag         in a segment: `sequence` less the last record that was durable when this one was
+//     8   8  sequence    record: its number; chunk: its index, from 0; end: the number of preceding frames
+//     16  4  lag         in a segment: `sequence` minus the last record that was durable when this one was
 //                        written, at most 2^32-1; else 0
-//     20  1  type        1 to 127: a record's, of the user's own; 128: a chunk; 129: the end of a stream
+//     20  1  type        1 to 127: a record type defined by the caller; 128: a chunk; 129: the end of a stream
 //     21  3  zero
-//     24  …  the payload, and zeros up to the next multiple of 8
+//     24  …  the payload, padded with zeros to a multiple of 8
 //
-//   Since the checksum begins with that of the file's header, which holds group and number, what a
-//   recycled segment still holds of its former life doesn't validate.
+//   A frame's checksum is seeded with that of the file's header, which includes the group and the segment number. So old frames
+//   left in a recycled segment don't validate.
 
 import Primitives
 
@@ -74,7 +74,7 @@ package struct StateHeader: Hashable, Sendable {
         return bytes
     }
 
-    /// Nil where the first 64 bytes aren't a valid header, of whatever kind.
+    /// Decodes a header of any kind from the first 64 bytes. Returns nil if they aren't a valid header.
     package init?(_ bytes: some Collection<UInt8>) {
         let bytes = Array(bytes.prefix(StateHeader.bytes))
         guard bytes.count == StateHeader.bytes,
@@ -95,7 +95,7 @@ package struct StateHeader: Hashable, Sendable {
     }
 }
 
-/// 16 random bytes: a group of replicas that share one state.
+/// The 16-byte ID of a group of replicas that share one state.
 package struct StateGroup: Hashable, Sendable, CustomStringConvertible {
     package let bytes: [UInt8]
 
@@ -129,7 +129,7 @@ package struct StateFrame: Hashable, Sendable {
         (headBytes + count + alignment - 1) / alignment * alignment
     }
 
-    /// With zeros for the checksum.
+    /// Appends the frame's 24-byte header, with zeros in place of the checksum.
     private func appendHead(to bytes: inout [UInt8]) {
         bytes.appendLittleEndian(UInt32(0))
         bytes.appendLittleEndian(UInt32(payload.count))
@@ -138,7 +138,7 @@ package struct StateFrame: Hashable, Sendable {
         bytes.appendLittleEndian(UInt32(type))
     }
 
-    /// The bytes that `append` appends, as head, payload and padding, without reading the payload.
+    /// Returns the encoded frame as header, payload and padding, using `payloadChecksum` instead of reading the payload.
     func pieces(seed: UInt32, payloadChecksum: UInt32) -> [[UInt8]] {
         var (head, checksum): ([UInt8], [UInt8]) = ([], [])
         appendHead(to: &head)
@@ -167,14 +167,14 @@ package struct StateFrame: Hashable, Sendable {
     // MARK: Reading
 
     package enum Parsed: Equatable, Sendable {
-        /// `end` is the index behind the frame.
+        /// A valid frame. `end` is the index just after it.
         case frame(StateFrame, end: Int)
-        /// The head is plausible; the whole frame has `needed` bytes.
+        /// More bytes are needed. The frame, or its header if that is incomplete too, has `needed` bytes in total.
         case incomplete(needed: Int)
         case invalid
     }
 
-    /// - Parameter sequence: which it must be; nil: any.
+    /// Parses the frame at `start`. Its sequence number must be `expected`, unless that is nil.
     package static func parse(
         _ bytes: UnsafeRawBufferPointer, at start: Int, seed: UInt32, sequence expected: UInt64?
     ) -> Parsed {
@@ -188,7 +188,7 @@ package struct StateFrame: Hashable, Sendable {
             end: start + head.frameBytes)
     }
 
-    /// The first 24 bytes of a frame, nothing of them checked yet.
+    /// The 24-byte header of a frame, decoded but not yet validated.
     package struct Head {
         package let crc: UInt32
         package let length: Int
@@ -197,7 +197,7 @@ package struct StateFrame: Hashable, Sendable {
         package let type: UInt8
         private let rest: UInt32
 
-        /// Nil where fewer bytes are there.
+        /// Decodes the header at `start`. Returns nil if fewer than 24 bytes are available.
         package init?(_ bytes: UnsafeRawBufferPointer, at start: Int) {
             guard start >= 0, start <= bytes.count - headBytes else { return nil }
             func load<T: FixedWidthInteger>(_ offset: Int, _: T.Type) -> T {
@@ -215,7 +215,7 @@ package struct StateFrame: Hashable, Sendable {
         package var isPlausible: Bool {
             length <= Limits.statePayloadBytesMaximum && rest >> 8 == 0 && 1...endType ~= type
         }
-        /// Everything up to here was durable when the frame was written; nil: nothing is known.
+        /// The last record that was durable when this frame was written, or nil if unknown.
         package var durable: UInt64? {
             lag == .max || UInt64(lag) > sequence ? nil : sequence - UInt64(lag)
         }
@@ -235,7 +235,7 @@ extension [UInt8] {
         Swift.withUnsafeBytes(of: value.littleEndian) { append(contentsOf: $0) }
     }
 
-    /// Zero where the bytes end before.
+    /// Reads a little-endian integer at `offset`. Returns zero if it is out of bounds.
     func littleEndian<T: FixedWidthInteger>(at offset: Int, as _: T.Type = T.self) -> T {
         withUnsafeBytes { bytes in
             guard offset >= 0, offset <= bytes.count - MemoryLayout<T>.size else { return 0 }
@@ -245,9 +245,9 @@ extension [UInt8] {
 }
 
 extension CRC32C {
-    /// The checksum of two pieces in a row: the first one's times x to the power of the second one's bits, plus its own.
+    /// Returns the checksum of two concatenated pieces: `first` × x^(number of bits in the second piece) + `second`.
     static func joined(_ first: UInt32, _ second: UInt32, secondCount: Int) -> UInt32 {
-        // Modulo the polynomial; the top bit is the lowest power.
+        // Multiplies two polynomials modulo the CRC polynomial. The top bit is the lowest power.
         func product(_ left: UInt32, _ right: UInt32) -> UInt32 {
             var (sum, term): (UInt32, UInt32) = (0, right)
             for bit in (0..<32).reversed() {

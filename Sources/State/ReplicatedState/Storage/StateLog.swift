@@ -1,26 +1,26 @@
-// The durable log of a workload's state: records, snapshots that stand for them, and nothing lost.
+// The durable log of a workload's state: records, and snapshots that replace them.
 //
 // Theory of operation
 //
-//   Records are opaque. Each gets the next sequence, from 1, and is a frame (StateFrame.swift) in the
-//   segment that is open. The owner appends what one turn of its event loop brings and calls `flush`; one
-//   job writes and syncs it all, and what comes meanwhile goes with the next (group commit). Under
-//   `always` the owner answers its clients when `durable` has reached their records.
+//   Records are opaque. Each gets the next sequence number, starting at 1, and is written as a frame (StateFrame.swift) to the
+//   open segment. The owner appends the records of one event loop turn and calls `flush`. One job writes and syncs them all, and
+//   records appended meanwhile go into the next job (group commit). Under `always`, the owner answers its clients once `durable`
+//   has reached their records.
 //
-//   Segments are files of one size, allocated on the disk before they are needed, so that a commit changes no metadata. One spare
-//   is kept ready: it becomes the next segment by a header, a sync, a rename and a sync of the directory. Where no spare can be
-//   made the disk counts as full: ordinary records are refused, while what is left of the open segment takes those that free
-//   memory or end the process in order. It is tried again every second, and by itself the log takes records again.
+//   Segments are files of a fixed size that are preallocated, so that a commit changes no metadata. One spare is held ready. It
+//   becomes the next segment by writing a header, syncing, renaming and syncing the directory. If no spare can be created, the
+//   disk counts as full: ordinary records are rejected, and the rest of the open segment is used for records that free memory or
+//   shut down cleanly. Allocation is retried every second, and the log resumes automatically.
 //
-//   A snapshot begins at a sequence S and is given chunk by chunk while records go on. It may include what
-//   records after S did, so to replay those once more must change nothing, as joins of CRDTs don't; an
-//   owner whose records aren't idempotent gives chunks of a frozen copy. When it is durable under its name,
-//   older snapshots and the segments before S go, one of which becomes the spare.
+//   A snapshot begins at a sequence number S, and is supplied in chunks while records continue. It may include the effects of
+//   records after S, so replaying those must be idempotent, as CRDT merges are. An owner whose records aren't idempotent supplies
+//   chunks of a frozen copy. Once the snapshot is durable under its final name, older snapshots and the segments before S are
+//   removed, and one segment becomes the spare.
 //
-//   A sync that fails ends the process, always (Disk.swift). A write that finds no space is repeated.
+//   A failed sync always terminates the process (Disk.swift). A write that fails for lack of space is retried.
 //
-//   Files: `log-NUMBER`, `snapshot-SEQUENCE`, both of 16 hexadecimal digits, `spare`, `clean`; unfinished
-//   ones end in `.tmp`, and damaged ones that were given up begin with `damaged-`.
+//   Files: `log-NUMBER` and `snapshot-SEQUENCE`, both with 16 hexadecimal digits, `spare` and `clean`. Unfinished files end in
+//   `.tmp`, and abandoned damaged files begin with `damaged-`.
 
 import Primitives
 
@@ -42,7 +42,7 @@ package struct StateLog {
 
     private var phase = Phase.new
     private var lastJob: UInt64 = 0
-    /// The disk answers in the order in which it was asked.
+    /// The submitted disk jobs, oldest first. The disk completes them in this order.
     private var outstanding: [(id: DiskJobID, purpose: Purpose)] = []
     private var writer: LogWriter
     private var snapshot: SnapshotWriter?
@@ -72,14 +72,14 @@ package struct StateLog {
         perform(operations, .recover, &effects)
     }
 
-    /// Takes a record into the next `flush`.
+    /// Queues a record for the next `flush`.
     ///
     /// - Parameters:
-    ///   - type: 1 to 127, the owner's own.
-    ///   - isReserved: it has happened already, so that it waits for a full or a slow disk and isn't
-    ///     refused: the caller has to bound such records.
-    ///   - checksum: the payload's CRC32C, where another thread has taken it.
-    /// - Returns: its sequence.
+    ///   - type: a caller-defined type from 1 to 127.
+    ///   - isReserved: whether the change is already applied. If so, the record waits for a full or slow disk instead of being
+    ///     rejected, and the caller must bound such records.
+    ///   - checksum: the payload's CRC32C, if another thread has already computed it.
+    /// - Returns: the record's sequence number.
     package mutating func append(
         _ payload: [UInt8], type: UInt8, isReserved: Bool = false, checksum: UInt32? = nil
     ) throws(StateLogRefusal) -> UInt64 {
@@ -88,7 +88,8 @@ package struct StateLog {
         return writer.append(payload, type: type, checksum: checksum)
     }
 
-    /// Whether a record would be refused, so that a command can be refused before it changes anything.
+    /// Returns why a record of this size would be rejected, or nil if it wouldn't, so that a command can fail before it changes
+    /// anything.
     package func refusal(of payloadBytes: Int, isReserved: Bool = false) -> StateLogRefusal? {
         guard case .open = phase else { return .notOpen }
         guard payloadBytes <= Limits.statePayloadBytesMaximum else { return .tooLarge(bytes: payloadBytes) }
@@ -103,10 +104,10 @@ package struct StateLog {
     /// The bytes that were appended and aren't written yet.
     package var unwrittenBytes: Int { writer.unwrittenBytes }
 
-    /// A job runs that makes records durable.
+    /// Whether a job that syncs records is in progress.
     package var isSyncing: Bool { writer.isSyncing }
 
-    /// Whether something waits for the outcome of a job. A write that nothing follows has time.
+    /// Whether a disk job's outcome should be handled promptly. A plain write that nothing else is waiting for can be handled later.
     package var wantsOutcomes: Bool {
         guard case .open = phase, outstanding.count == 1, case .commit = outstanding[0].purpose else {
             return true
@@ -114,18 +115,18 @@ package struct StateLog {
         return !writer.isOnlyWriting
     }
 
-    /// Everything of this turn was appended.
+    /// Starts writing the records appended during this event loop turn.
     package mutating func flush(at now: MonotonicTime, effects: inout [StateLogEffect]) {
         pump(at: now, &effects)
     }
 
-    /// The next `flush` makes all that was appended durable, whatever the policy.
+    /// Makes the next `flush` sync all appended records, regardless of the fsync policy.
     package mutating func sync() { writer.isSyncWanted = writer.durable < writer.last }
 
     package mutating func handle(
         _ outcome: DiskOutcome, at now: MonotonicTime, effects: inout [StateLogEffect]
     ) {
-        // A disk that takes jobs in another order than they were given would lose what it was to keep.
+        // Outcomes must arrive in order, because a disk that reorders jobs could lose durable data.
         precondition(outstanding.first?.id == outcome.job, "outcomes come in the order of the jobs")
         let first = outstanding.removeFirst()
         if case .ended = phase { return }
@@ -143,7 +144,7 @@ package struct StateLog {
         pump(at: now, &effects)
     }
 
-    /// When `handleDeadline` is wanted.
+    /// The time at which `handleDeadline` must be called next, or nil if no timer is pending.
     package var nextDeadline: MonotonicTime? {
         .earlier(.earlier(writer.syncDeadline, retryAt), snapshotRetryAt)
     }
@@ -157,7 +158,7 @@ package struct StateLog {
         pump(at: now, &effects)
     }
 
-    /// Writes what waits, and that the log ended in order; then `closed`.
+    /// Writes all pending records and a clean shutdown marker. A `closed` effect follows.
     package mutating func close(at now: MonotonicTime, effects: inout [StateLogEffect]) {
         guard case .open = phase else { return }
         phase = .closing
@@ -167,7 +168,8 @@ package struct StateLog {
 
     // MARK: Snapshots
 
-    /// - Returns: the sequence that it stands for; nil while another is written, or the log isn't open.
+    /// Starts a snapshot, and returns the last record that it covers. Returns nil if another snapshot is being written or the log
+    /// isn't open.
     package mutating func beginSnapshot() -> UInt64? {
         guard case .open = phase, snapshot == nil else { return nil }
         let isBusy = outstanding.contains {
@@ -185,9 +187,10 @@ package struct StateLog {
 
     package var isSnapshotRunning: Bool { snapshot != nil }
 
-    /// False: not now; `snapshotRoom` tells when, unless the snapshot failed meanwhile.
+    /// Appends a chunk to the snapshot. Returns false if the buffer is full; `snapshotRoom` then signals when to retry, unless
+    /// the snapshot fails.
     ///
-    /// - Parameter chunk: at most `Limits.stateChunkBytesMaximum`.
+    /// - Parameter chunk: at most `Limits.stateChunkBytesMaximum` bytes.
     package mutating func appendSnapshot(_ chunk: [UInt8]) -> Bool {
         precondition(chunk.count <= Limits.stateChunkBytesMaximum)
         guard snapshot?.hasRoom == true else {
@@ -212,7 +215,7 @@ package struct StateLog {
     }
 }
 
-// MARK: - Jobs
+// MARK: - Disk jobs
 
 extension StateLog {
     private mutating func perform(
@@ -224,7 +227,7 @@ extension StateLog {
         effects.append(.perform(DiskJob(id: id, operations: operations)))
     }
 
-    /// Gives the disk what there is to do.
+    /// Submits all disk jobs that can start now.
     private mutating func pump(at now: MonotonicTime, _ effects: inout [StateLogEffect]) {
         switch phase {
         case .new, .opening, .ended: return
@@ -289,7 +292,7 @@ extension StateLog {
         checkSpace(&effects)
     }
 
-    // MARK: Space
+    // MARK: Disk space
 
     private mutating func finishSpare(
         _ outcome: DiskOutcome, at now: MonotonicTime, _ effects: inout [StateLogEffect]
@@ -316,12 +319,12 @@ extension StateLog {
         effects.append(.spaceReturned)
     }
 
-    // MARK: Snapshots and what they replace
+    // MARK: Snapshots and compaction
 
     private mutating func finishSnapshot(
         _ outcome: DiskOutcome, at now: MonotonicTime, _ effects: inout [StateLogEffect]
     ) {
-        // Closed meanwhile: the file is removed at the next start.
+        // If the log was closed meanwhile, ignore the outcome. The file is removed at the next start.
         guard let result = snapshot?.finish(outcome) else { return }
         switch result {
         case .goesOn:
@@ -361,7 +364,7 @@ extension StateLog {
     ) {
         if recycles { isSpareAsked = false }
         if let failure = outcome.failure {
-            // Files that remain are ignored at the next start.
+            // A lack of space isn't fatal, because leftover files are ignored at the next start.
             if failure.kind != .noSpace { crash(failure, &effects) }
             return
         }
@@ -372,7 +375,7 @@ extension StateLog {
         checkSpace(&effects)
     }
 
-    // MARK: The end
+    // MARK: Clean shutdown
 
     private mutating func writeMarker(_ effects: inout [StateLogEffect]) {
         guard writer.isSettled, outstanding.isEmpty, !isMarkerWritten, let segment = writer.segments.last,

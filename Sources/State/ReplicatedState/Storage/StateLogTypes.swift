@@ -4,20 +4,20 @@ import Primitives
 
 package struct StateLogConfiguration: Hashable, Sendable {
     package enum FsyncPolicy: Hashable, Sendable {
-        /// Every record is durable before it is said to be; those that come meanwhile share the next sync.
+        /// Every write is synced. Records appended during a sync share the next one.
         case always
-        /// Records are written at once, and durable at most this much later.
+        /// Records are written immediately, and synced at most this much later.
         case interval(MonotonicTime.Duration)
-        /// Only what closes a segment, a snapshot or the log is made durable.
+        /// Data is synced only when a segment, a snapshot or the log is closed.
         case none
     }
 
     /// The policy for records that were durable and can't be read any more.
     package enum Repair: Hashable, Sendable {
-        /// Nothing is changed, and nothing served.
+        /// Refuse to open the log, and change no file.
         case refuse
-        /// The state up to the damage is kept, since peers have the rest or the operator has said so.
-        /// Files behind the damage stay under the name `damaged-…`.
+        /// Keep the state up to the damage, because peers have the rest or the operator has requested it. Later files are renamed
+        /// to `damaged-…`.
         case keepPrefix
     }
 
@@ -26,7 +26,7 @@ package struct StateLogConfiguration: Hashable, Sendable {
     package var fsync: FsyncPolicy
     package var repair: Repair
 
-    /// - Parameter segmentBytes: kept within `Limits.stateSegmentBytesMinimum` and `…Maximum`.
+    /// - Parameter segmentBytes: the segment size, which is clamped to `Limits.stateSegmentBytesMinimum` and `…Maximum`.
     package init(
         group: StateGroup, segmentBytes: Int = Limits.stateSegmentBytes, fsync: FsyncPolicy = .always,
         repair: Repair = .refuse
@@ -40,52 +40,52 @@ package struct StateLogConfiguration: Hashable, Sendable {
     }
 }
 
-/// An action for the shell or the state's owner.
+/// An output of `StateLog`: a disk job for the I/O shell, or an event for the log's owner.
 package enum StateLogEffect: Equatable, Sendable {
     case perform(DiskJob)
 
     // Effects while the log opens, in this order.
 
-    /// A piece of the snapshot, as it was given.
+    /// A chunk of the snapshot, exactly as it was written.
     case chunk([UInt8])
-    /// Everything given so far is to be forgotten: the snapshot is damaged, and an older one follows.
+    /// Discard all chunks received so far, because the snapshot is damaged. An older snapshot may follow.
     case forget
-    /// A record behind the snapshot, or one that the snapshot may include already.
+    /// A record after the snapshot. The snapshot may already include its effect.
     case record(sequence: UInt64, type: UInt8, payload: [UInt8])
     case opened(StateLogOpening)
     case refused(StateLogRefusal)
 
     // Effects while the log is open.
 
-    /// All records up to this one survive a crash.
+    /// All records up to this sequence number are durable.
     case durable(through: UInt64)
-    /// The log has outgrown its snapshot: `beginSnapshot`.
+    /// The log has outgrown its snapshot, so the owner should call `beginSnapshot`.
     case snapshotWanted
-    /// `appendSnapshot` has room again.
+    /// `appendSnapshot` accepts chunks again.
     case snapshotRoom
-    /// The snapshot stands for all records up to this one.
+    /// A snapshot that covers all records up to this sequence number is durable.
     case snapshotDone(through: UInt64)
-    /// The snapshot wasn't written, and the log goes on without it.
+    /// Writing the snapshot failed, and the log continues without it.
     case snapshotFailed(String)
-    /// The disk is full: ordinary records are refused from here on.
+    /// The disk is full, so ordinary records are rejected from now on.
     case full
-    /// There is space again.
+    /// Disk space is available again.
     case spaceReturned
     case closed
-    /// The process must end at once: nothing more may be believed of the disk.
+    /// The process must exit immediately, because the disk can no longer be trusted.
     case crash(String)
 }
 
-/// How the log was found.
+/// The condition in which the log was found when it was opened.
 package struct StateLogOpening: Hashable, Sendable {
-    /// There was no state.
+    /// Whether the directory contained no state.
     package var isNew: Bool
-    /// The log was closed cleanly, and is complete. Otherwise records that were never durable may be lost, and with them dots
-    /// that were already used, so the owner takes a new epoch.
+    /// Whether the log was closed cleanly and is complete. If not, unsynced records may be lost, and with them change IDs (dots)
+    /// that were already used, so the owner starts a new epoch.
     package var isClean: Bool
-    /// The last record, or the snapshot's where that is later; 0: none.
+    /// The sequence number of the last record, or of the snapshot if that is later. 0 if there is neither.
     package var last: UInt64
-    /// Bytes of a write that a crash interrupted, dropped.
+    /// The number of bytes dropped from a write that a crash interrupted.
     package var tornBytes: Int
     /// The damage that was discarded under `Repair.keepPrefix`.
     package var damage: StateDamage?
@@ -99,11 +99,11 @@ package struct StateLogOpening: Hashable, Sendable {
     }
 }
 
-/// Where records that were durable can't be read.
+/// The location at which previously durable records can no longer be read.
 package struct StateDamage: Error, Hashable, Sendable, CustomStringConvertible {
     package var file: String
     package var offset: Int
-    /// The first record that is lost; 0 where that isn't known.
+    /// The sequence number of the first lost record, or 0 if unknown.
     package var sequence: UInt64
     package var reason: String
 
@@ -119,7 +119,7 @@ package struct StateDamage: Error, Hashable, Sendable, CustomStringConvertible {
     }
 }
 
-/// Why a log doesn't open, or doesn't take a record.
+/// The reason why a log can't be opened or doesn't accept a record.
 package enum StateLogRefusal: Error, Hashable, Sendable, CustomStringConvertible {
     case damaged(StateDamage)
     case foreignGroup(file: String, StateGroup)
@@ -127,7 +127,7 @@ package enum StateLogRefusal: Error, Hashable, Sendable, CustomStringConvertible
     case notOpen
     case full
     case tooLarge(bytes: Int)
-    /// The disk is too slow for what is written.
+    /// Too many bytes are waiting to be written, because the disk is too slow.
     case backlog(bytes: Int)
 
     package var description: String {
@@ -156,7 +156,7 @@ package enum StateLogRefusal: Error, Hashable, Sendable, CustomStringConvertible
 }
 
 extension StateLogRefusal {
-    /// As `description`; where the files are of the workload's other kind of state, what to do about it.
+    /// Returns `description` or, if the files belong to the workload's other consistency mode, instructions for converting them.
     func description(in kind: StateContents.Kind, other: StateGroup?) -> String {
         guard case .foreignGroup(_, let group) = self, group == other else { return description }
         let found: StateContents.Kind = kind == .strong ? .eventual : .strong
@@ -167,21 +167,21 @@ extension StateLogRefusal {
     }
 }
 
-/// For INFO's section `storage` and for `mesh state`.
+/// The log's statistics, for INFO's `storage` section and for `mesh state`.
 package struct StateLogStatus: Hashable, Sendable {
     package var last: UInt64
     package var durable: UInt64
     package var segments: Int
     /// The total size of the log and snapshot files.
     package var bytes: Int
-    /// The last snapshot's; 0 without one.
+    /// The last record that the latest snapshot covers, or 0 if there is no snapshot.
     package var snapshotSequence: UInt64
     package var snapshotBytes: Int
     package var isSnapshotRunning: Bool
     package var isFull: Bool
-    /// Syncs of the log so far.
+    /// The number of times the log has been synced.
     package var syncs: UInt64
-    /// Bytes that wait for the disk.
+    /// The number of bytes waiting to be written to disk.
     package var unwrittenBytes: Int
 }
 
@@ -190,7 +190,7 @@ struct StateSegment: Hashable {
     static let sectorBytes = 512
 
     var number: UInt64
-    /// The sequence of its first record.
+    /// The sequence number of the segment's first record.
     var first: UInt64
     var size: Int
     var seed: UInt32
@@ -205,11 +205,11 @@ struct StateSegment: Hashable {
     var file: String { StateFile.segment(number).name }
 }
 
-/// The names in a state's directory.
+/// A file in a state's directory, identified by its name.
 enum StateFile: Hashable {
     case segment(UInt64)
     case snapshot(UInt64)
-    /// Says where the log ended when it was closed in order.
+    /// The marker of a clean shutdown, which records where the log ended.
     case clean
     /// The next segment, preallocated.
     case spare
@@ -232,7 +232,7 @@ enum StateFile: Hashable {
         }
     }
 
-    /// Nil for a file that isn't the state's.
+    /// Parses a file name. Returns nil if it isn't one of the state's files.
     init?(name: String) {
         switch name {
         case "clean": self = .clean

@@ -1,23 +1,21 @@
-// How a state's directory is read when it is opened.
+// Recovers a state from its directory when the log is opened.
 //
 // Theory of operation
 //
-//   The newest snapshot that is whole stands for all records up to its sequence S; the segments have the
-//   rest. A segment's header names its first record, and the one before must hold every record up to it:
-//   it was made durable before the next one's header was written. So only the last segment may end in a
-//   write that a crash interrupted.
+//   The newest intact snapshot covers all records up to its sequence number S, and the segments hold the rest. A segment's header
+//   names its first record. The previous segment must hold every record before that one, because it was synced before the header
+//   was written. So only the last segment may end in a write that a crash interrupted.
 //
-//   There, the first frame that isn't valid is where the log ends, unless what follows says otherwise:
-//   each frame tells which records were durable when it was written. A valid frame that was written when
-//   the missing record was durable already is proof that something durable is gone, and the log doesn't
-//   open. Without such a proof, what follows is of the same write, which nobody was promised; it is
-//   overwritten with zeros, so that it never lines up with what is written later.
+//   In the last segment, the log ends at the first invalid frame, unless a later frame proves otherwise. Each frame states which
+//   records were durable when it was written. A valid frame written after the missing record became durable proves that durable
+//   data was lost, and the log doesn't open. Without such proof, the remaining frames belong to a write that was never
+//   acknowledged. They are overwritten with zeros, so that they can't be mistaken for the continuation of later writes.
 //
-//   After a clean shutdown the marker says where the log ends, and anything short of that is damage. The
-//   marker is removed, durably, before the log takes a record.
+//   After a clean shutdown, the marker file records where the log ends, and a shorter log is damaged. The marker is durably
+//   removed before the log accepts a record.
 //
-//   After an unclean end the valid part of the last segment is written again where it stands, the same
-//   bytes, and synced: if its last sync failed, the kernel shows pages that the disk never took.
+//   After an unclean shutdown, the valid part of the last segment is rewritten in place and synced. If its last sync failed, the
+//   kernel may show pages that never reached the disk.
 
 import Primitives
 
@@ -31,12 +29,12 @@ struct StateRecovery {
     /// The state from which the writer continues.
     struct Recovered: Equatable {
         var segments: [StateSegment] = []
-        /// Where the last segment goes on; nil: a new one is begun.
+        /// The offset at which writing continues in the last segment, or nil if a new segment must be started.
         var end: Int?
         var next: UInt64 = 1
         var snapshot: UInt64 = 0
         var snapshotBytes = 0
-        /// Snapshots that a newer one stands for.
+        /// The snapshots that a newer one supersedes.
         var olderSnapshots: [UInt64] = []
         var highestNumber: UInt64 = 0
     }
@@ -62,23 +60,23 @@ struct StateRecovery {
     private var unreadable: Set<String> = []
     private var marker: StateHeader?
     private var entries: [Entry] = []
-    /// The index of the entry that is being read.
+    /// The index in `entries` of the segment being read.
     private var index = 0
-    /// Sequences and headers, the oldest first; those before the one in use.
+    /// The snapshots not yet used or rejected, with their sequence numbers and headers, oldest first.
     private var snapshots: [(sequence: UInt64, header: StateHeader?)] = []
     private var damagedFiles: [String] = []
     private var snapshotDamage: StateDamage?
     private var damage: StateDamage?
     private var found = Recovered()
     private var tornBytes = 0
-    /// To be done before the log is open.
+    /// The disk operations to perform before the log is opened.
     private var repairs: [DiskOperation] = []
 
     init(configuration: StateLogConfiguration) { self.configuration = configuration }
 
     mutating func begin() -> [DiskOperation] { [.list] }
 
-    /// - Parameter outcome: of the job that was asked for last.
+    /// Advances recovery with the outcome of the most recently requested disk job.
     mutating func advance(_ outcome: DiskOutcome, _ effects: inout [StateLogEffect]) -> Next {
         if let failure = outcome.failure { return fail(failure, at: outcome.answers.count, &effects) }
         switch step {
@@ -103,7 +101,8 @@ struct StateRecovery {
         }
     }
 
-    /// The last segment's valid part is written again, unless the marker says that it was synced.
+    /// Whether the current segment is rewritten as it is read. This applies to the last segment, unless a clean shutdown marker
+    /// shows that it was synced.
     private var rewrites: Bool { marker == nil && index == entries.count - 1 }
 
     private var opening: StateLogOpening {
@@ -114,7 +113,7 @@ struct StateRecovery {
     }
 }
 
-// MARK: - The directory
+// MARK: - Scanning the directory
 
 extension StateRecovery {
     private mutating func readHeaders(of answers: [DiskAnswer]) -> Next {
@@ -131,7 +130,7 @@ extension StateRecovery {
         return .perform(files.map { .read(file: $0.name, offset: 0, count: StateHeader.bytes) })
     }
 
-    /// Orders what the directory holds. Names are of equal length, so that their order is their numbers'.
+    /// Classifies the directory's files by name and header. Names have equal length, so sorting them also sorts by number.
     private mutating func sort(_ files: [StateFile], _ answers: [DiskAnswer]) -> StateLogRefusal? {
         var headers: [String: StateHeader] = [:]
         for (file, answer) in zip(files, answers) {
@@ -165,7 +164,7 @@ extension StateRecovery {
         return nil
     }
 
-    /// A disk that fails to read is damage like any other, in its place.
+    /// Handles a failed disk operation. A read error is treated like damage at that position in the file.
     private mutating func fail(
         _ failure: DiskFailure, at operation: Int, _ effects: inout [StateLogEffect]
     ) -> Next {
@@ -225,7 +224,7 @@ extension StateRecovery {
         }
     }
 
-    /// An older snapshot does as well, where the log still reaches back to it.
+    /// Rejects a damaged snapshot and tries the next older one, which suffices if the log still reaches back to it.
     private mutating func giveUpSnapshot(
         _ offset: Int, _ reason: String, _ effects: inout [StateLogEffect]
     ) -> Next {
@@ -239,7 +238,7 @@ extension StateRecovery {
     }
 }
 
-// MARK: - The log
+// MARK: - Reading segments
 
 extension StateRecovery {
     private mutating func readLog(_ effects: inout [StateLogEffect]) -> Next {
@@ -314,8 +313,8 @@ extension StateRecovery {
         return readLog(&effects)
     }
 
-    /// The frames end at `reader.offset`, before a record `cursor` that a later segment needs, or that
-    /// nobody knows of.
+    /// Handles a segment whose valid frames end at `reader.offset`, before record `cursor`. That is damage if a later segment
+    /// exists, and otherwise may be the end of the log.
     private mutating func endSegment(
         _ reader: FrameReader, cursor: UInt64, _ writes: [DiskOperation], _ effects: inout [StateLogEffect]
     ) -> Next {
@@ -334,7 +333,7 @@ extension StateRecovery {
             }
             return finish()
         }
-        // The frames that were read last haven't been written again yet: `add` hands them over.
+        // Rewrite the most recently read frames too. `add` returns their bytes.
         var reader = reader
         let taken = reader.add([])
         repairs.append(.write(file: reader.file, offset: taken.offset, taken.bytes))
@@ -373,7 +372,7 @@ extension StateRecovery {
     }
 }
 
-// MARK: - The end
+// MARK: - Finishing recovery
 
 extension StateRecovery {
     private mutating func giveUp(
@@ -389,7 +388,7 @@ extension StateRecovery {
     private mutating func giveUp(_ damage: StateDamage) -> Next {
         guard configuration.repair == .keepPrefix else { return .refused(.damaged(damage)) }
         self.damage = damage
-        // This segment's records before the damage are kept.
+        // Keep the current segment if it may have records before the damage.
         let isPartlyKept = index < entries.count && (entries[index].segment?.first ?? .max) <= found.next
         let lost = index < entries.count ? entries[(index + (isPartlyKept ? 1 : 0))...].map(\.file) : []
         damagedFiles += lost
@@ -400,7 +399,7 @@ extension StateRecovery {
 
     private mutating func finish() -> Next {
         found.segments = entries.compactMap(\.segment)
-        // Files that a newer snapshot or segment supersedes may be unreadable; they are no longer needed.
+        // Rename segments with unreadable headers too. A newer snapshot or segment supersedes them, so they aren't needed.
         damagedFiles += entries.filter { $0.segment == nil }.map(\.file)
         let renames = damagedFiles.map {
             DiskOperation.rename(from: $0, to: StateFile.damaged($0).name)

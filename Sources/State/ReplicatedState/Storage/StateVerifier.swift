@@ -1,20 +1,20 @@
-// Everything in a state's directory, read and reported, nothing changed: what `mesh state verify` says.
+// Reads and checks every file in a state's directory without changing anything, for `mesh state verify`.
 
 package struct StateReport: Hashable, Sendable {
     package struct File: Hashable, Sendable {
         package var name: String
         package var bytes: Int
-        /// The file's range of records; for a snapshot, both bounds are the last record that it includes. Nil: it holds none.
+        /// The range of records in the file, or nil if it has none. For a snapshot, both bounds are the last record that it includes.
         package var records: ClosedRange<UInt64>?
-        /// Frames that are whole.
+        /// The number of intact frames in the file.
         package var frames: UInt64 = 0
-        /// Why reading stopped after those frames; nil if the file is intact.
+        /// The reason why reading stopped after `frames` frames, or nil if the file is intact.
         package var fault: String?
     }
 
     package var group: StateGroup?
     package var files: [File] = []
-    /// Files that aren't the state's, and those that were given up.
+    /// The names of unrelated files, and of files that were set aside as damaged.
     package var others: [String] = []
     package var wasClosedInOrder = false
     /// The reason why the log doesn't open; nil if it opens.
@@ -51,7 +51,7 @@ package struct StateVerifier {
         self.perform = perform
     }
 
-    /// - Parameter perform: a disk; it is asked for nothing but lists and reads.
+    /// Checks all files of a state's directory. `perform` executes disk operations, and is given only lists and reads.
     package static func report(
         _ perform: @escaping (DiskOperation) throws(DiskFailure) -> DiskAnswer
     ) throws(DiskFailure) -> StateReport {
@@ -146,7 +146,7 @@ package struct StateVerifier {
         if !isSnapshot, result.fault == nil { result.fault = fault(behind: reader, missing: next) }
     }
 
-    /// Checks a segment's tail. Zeros and leftovers from before it was recycled are no fault.
+    /// Checks a segment's tail, and returns a description of any fault. Zeros and old data in a recycled segment aren't faults.
     private func fault(behind reader: FrameReader, missing: UInt64) -> String? {
         var scan = TailScan(
             file: reader.file, seed: reader.seed, from: reader.offset, to: reader.end, missing: missing)
@@ -168,7 +168,7 @@ package struct StateVerifier {
         }
     }
 
-    /// Opens the log as the sidecar would, up to where something would be changed.
+    /// Runs the sidecar's recovery as a dry run, skipping all operations that would change the disk.
     private mutating func rehearse(_ group: StateGroup, _ visit: (StateLogEffect) -> Void = { _ in }) {
         var recovery = StateRecovery(configuration: StateLogConfiguration(group: group))
         var effects: [StateLogEffect] = []

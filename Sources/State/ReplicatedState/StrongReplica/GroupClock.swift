@@ -1,10 +1,10 @@
-// The clock by which a group's keys expire.
+// The clock by which a Raft group's keys expire.
 //
 // Theory of operation
 //
 //   The leader decides when keys expire. Clocks may differ by an hour or be corrected while running, and the leader may change at
-//   any moment: keys would then expire an hour early or late. So each replica remembers the leader's last reported time, and
-//   advances it by a monotonic clock. If its own wall clock nearly agrees, as with NTP, it uses that instead.
+//   any moment, so keys could expire an hour early or late. Each replica therefore remembers the leader's last reported time, and
+//   advances it with a monotonic clock. If its own wall clock nearly agrees, as with NTP, it uses that instead.
 
 import Primitives
 
@@ -13,7 +13,7 @@ struct GroupClock {
 
     static let tolerance: Int64 = 5_000
 
-    /// The group's time is `time`.
+    /// Records the group's current time, as reported by the leader.
     mutating func hear(_ time: WallTime, at now: Now) { heard = (time, now.monotonic) }
 
     func now(_ now: Now) -> Now {

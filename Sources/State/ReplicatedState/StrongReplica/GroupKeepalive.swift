@@ -1,12 +1,12 @@
-// Proof that a replica lives while its thread runs a command.
+// Keepalive messages that show that a replica is alive while its thread runs a command.
 //
 // Theory of operation
 //
-//   A command may take seconds, during which its thread neither sends nor receives. So before it begins anything, the replica
+//   A command may take seconds, during which its thread neither sends nor receives. So before starting any work, the replica
 //   gives its owner a keepalive: a leader's heartbeat, or a follower's reply to one. The owner sends it from another thread at
-//   each heartbeat, for a limited time, so that a stuck replica doesn't lead indefinitely. Neither message claims anything that
-//   could have changed meanwhile: no entries, no commit, no round. Raft sees them as duplicate or late messages, which it
-//   tolerates.
+//   each heartbeat interval, for a limited time, so that a stuck replica doesn't lead indefinitely. Neither message carries
+//   anything that could have changed meanwhile: no entries, commit index or round. Raft treats them as duplicate or delayed
+//   messages, which it tolerates.
 
 import Primitives
 
@@ -15,13 +15,13 @@ package struct GroupKeepalive: Sendable {
     let isLeading: Bool
     /// The recipients. A follower sends only to the leader.
     let peers: [InstanceID]
-    /// The group's time, and when that was.
+    /// The group's wall clock time, and the monotonic time at which it was read.
     let time: WallTime
     let since: MonotonicTime
     let heartbeat: MonotonicTime.Duration
 
-    /// The messages to send now, if the thread has been busy since `start`. A leader loses its leadership after a command of more
-    /// than 300 heartbeats (a minute), or when its disk hasn't answered for 25.
+    /// Returns the keepalives to send now, given that the thread has been busy since `start`. They stop, so that a leader loses
+    /// its leadership, after 300 heartbeats (a minute) in a command, or 25 waiting for the disk.
     package func messages(
         at now: MonotonicTime, busySince start: MonotonicTime, isAtDisk: Bool = false
     ) -> [(to: InstanceID, message: [UInt8])] {
@@ -38,7 +38,7 @@ package struct GroupKeepalive: Sendable {
 }
 
 extension StrongReplica {
-    /// Gives the owner the current keepalive, before anything that may take long.
+    /// Passes the current keepalive to the owner. Called before any work that may take long.
     mutating func leavePulse(at now: Now) {
         guard let giveAway = pulseGiven, let core else { return }
         let term = core.hardState.currentTerm
@@ -61,11 +61,12 @@ extension StrongReplica {
         pulseGiven?(nil)
     }
 
-    /// After a long command, the messages that arrived meanwhile are read before any peer times out.
+    /// Returns whether peer timeouts may be checked in this turn. After a long command it returns false, so that the messages
+    /// that arrived meanwhile are read first.
     mutating func hasHeardOthers(at now: Now) -> Bool {
         let isLate = lastTurn.map { $0 + settings.core.heartbeatInterval * 2 <= now.monotonic } ?? false
         lastTurn = now.monotonic
-        // Only once in a row: even if every turn is slow, peers must time out eventually.
+        // Don't skip two turns in a row, so that peers time out eventually even if every turn is slow.
         wasLate = isLate && !wasLate
         return !wasLate
     }

@@ -1,24 +1,24 @@
-// Large messages on their way to one other replica, piece by piece.
+// Sends large messages to another replica in pieces, with flow control.
 //
 // Theory of operation
 //
-//   A session delivers in order, so a value of 30 MB would hold up the heartbeats behind it for its whole transfer. Messages that
-//   fit no single part therefore go through a lane. Only a window of it is in flight until the receiver acknowledges; all other
-//   messages overtake it. The window follows from how long the last pieces took, so that a heartbeat waits for a fifth of a
-//   second even on a slow link. Messages that must keep their order also use the lane while it isn't empty.
+//   A session delivers in order, so a value of 30 MB would delay the heartbeats behind it for its whole transfer. Messages that
+//   don't fit in a single part therefore go through a lane: a queue of which only a window is in flight until the receiver
+//   acknowledges it. All other messages overtake it. The window adapts to how long recent pieces took, so that a heartbeat waits
+//   about a fifth of a second even on a slow link. Messages that must stay in order also use the lane while it isn't empty.
 //
-//   Each piece carries its offset in the lane. Two sessions may lead to one replica, and pieces on one that breaks are lost
-//   silently: then the receiver drops the message that lacks a part, and the core, which asks again for what isn't answered,
-//   sends it again. No message is ever put together across a gap.
+//   Each piece carries its offset in the lane. Two sessions may lead to one replica, and pieces on a session that breaks are lost
+//   silently. The receiver then drops the incomplete message, and Raft, which retries unanswered messages, sends it again. A
+//   message is never assembled across a gap.
 
 import Primitives
 
-/// The sender's end.
+/// The sending side of a flow-controlled queue for large messages to one replica.
 struct GroupLane {
     private var messages: [[UInt8]] = []
-    /// The bytes of the first message that are already sent.
+    /// The number of bytes of the first message that are already sent.
     private var offset = 0
-    /// Bytes that wait here.
+    /// The number of queued bytes that aren't sent yet.
     private(set) var waiting = 0
     /// The offset of the next piece, and the offset that the receiver has acknowledged.
     private var (sent, taken): (UInt64, UInt64) = (0, 0)
@@ -35,7 +35,7 @@ struct GroupLane {
         waiting += message.count
     }
 
-    /// The receiver has all up to here.
+    /// Handles the receiver's acknowledgement of all bytes up to `position`, and adjusts the window.
     mutating func took(_ position: UInt64, at now: MonotonicTime) {
         guard position > taken, position <= sent else { return }
         taken = position
@@ -49,11 +49,11 @@ struct GroupLane {
         }
     }
 
-    /// The next piece, where there is room for it.
+    /// Returns the next piece to send, or nil if the queue is empty or the window is full.
     mutating func next(at now: MonotonicTime) -> [UInt8]? {
         guard let message = messages.first else { return nil }
         if sent - taken >= window {
-            // Lost pieces are never acknowledged, so they time out.
+            // Reopen the window after a timeout, because lost pieces are never acknowledged.
             guard movedAt + Limits.groupLaneTimeout <= now else { return nil }
             taken = sent
             movedAt = now
@@ -79,19 +79,19 @@ struct GroupLane {
     }
 }
 
-/// The receiver's end.
+/// The receiving side of a `GroupLane`, which reassembles large messages from their pieces.
 struct GroupArrival {
     /// The bytes of an incomplete message.
     private var bytes: [UInt8] = []
     private var next: UInt64 = 0
     private var told: UInt64 = 0
-    /// The current message's beginning, or another piece of it, never arrived.
+    /// Whether the current message can't be completed, because its first or another piece never arrived.
     private var isTorn = true
 
     enum Outcome {
         case incomplete
         case complete([UInt8])
-        /// A message is longer than any may be.
+        /// The message exceeds the maximum size, and was discarded.
         case endless
     }
 
@@ -122,7 +122,7 @@ struct GroupArrival {
         return .complete(message)
     }
 
-    /// The acknowledgement to send now: the position up to which all pieces were taken.
+    /// Returns an acknowledgement of the position received so far, or nil if that position was already acknowledged.
     mutating func acknowledgement() -> [UInt8]? {
         guard next != told else { return nil }
         told = next
@@ -133,8 +133,8 @@ struct GroupArrival {
 }
 
 extension Limits {
-    /// The most bytes of large messages in flight to one replica.
+    /// The maximum bytes of large messages in flight to one replica.
     static let groupWindowBytes = 1 << 20
-    /// Pieces that are unacknowledged after this time were lost with a broken session.
+    /// The time after which unacknowledged pieces are presumed lost with a broken session.
     static let groupLaneTimeout = MonotonicTime.Duration.seconds(10)
 }

@@ -1,12 +1,13 @@
-// A request of a replica to its group's leader, its answer, and what it changed, as bytes.
+// The encoding of a replica's request to the Raft leader, of its answer, and of the resulting changes.
 
 import Primitives
 
-/// The calls of a replica's clients, in order. A request without calls asks the leader to remove expired keys.
+/// A request to the Raft leader with the calls of a replica's clients, in order. A request without calls makes the leader remove
+/// expired keys.
 struct GroupRequest: Hashable, Sendable {
     private static let version: UInt8 = 1
 
-    /// The last entry that the replica had. Its clients' watches haven't seen later changes.
+    /// The last log entry that the sender had applied. Its clients' WATCHes haven't seen later changes.
     var seen: UInt64
     var calls: [GroupCalls]
 
@@ -15,7 +16,7 @@ struct GroupRequest: Hashable, Sendable {
         self.calls = calls
     }
 
-    /// Whether a transaction of it depends on what its client watched.
+    /// Whether the request contains a transaction with watched keys.
     var isWatching: Bool {
         calls.contains { client in client.calls.contains { $0.transaction != nil && !$0.words.isEmpty } }
     }
@@ -89,7 +90,7 @@ struct GroupChanges: Hashable, Sendable {
         return out
     }
 
-    /// A whole keyspace, without a second copy of it on the way.
+    /// Encodes a whole keyspace incrementally, without building a second copy of it as mutations.
     static func snapshot(of keyspace: Keyspace, at time: WallTime) -> [UInt8] {
         var out = head(time)
         var last: ByteString?

@@ -1,31 +1,31 @@
-// Diagnoses why a strong state doesn't answer here, and how an operator can fix that.
+// Diagnoses why a strongly consistent state is unavailable on this replica, and how an operator can fix that.
 //
 // Theory of operation
 //
-//   A group that has lost too many replicas waits for them: it can't know whether they will return. So each replica checks once a
-//   second which members are present, and reports to `mesh status`, `check` and `why`; a lasting problem is printed once at the
-//   terminal. Clients wait as well, unless the problem can't resolve itself: their first request is then refused with the same
-//   text.
+//   A group that has lost too many replicas waits for them, because it can't know whether they will return. So each replica
+//   checks once a second which members are present, and reports to `mesh status`, `check` and `why`. A lasting problem is printed
+//   once at the terminal. Clients wait as well, unless the problem can't resolve itself, in which case their first request is
+//   rejected with the same text.
 
 import Primitives
 
 package struct GroupTrouble: Hashable, Sendable {
     package enum Kind: String, Sendable {
-        /// The state answers, and stops as soon as one of its two replicas is away.
+        /// The state is available, but has only two replicas and becomes unavailable if either is down.
         case pair
         /// Too few voters are present for a quorum.
         case minority
         /// A quorum is present, but has no leader.
         case leaderless
-        /// No replica is there that has the state.
+        /// No replica that has the data is reachable.
         case alone
         /// This replica's directory is a copy or a backup that its group doesn't know, and no member of that group is connected.
         case copied
-        /// This replica's directory is older than the state that it has reported to others.
+        /// This replica's directory is older than the state that it has already reported to other replicas.
         case outdated
         /// The connected replicas belong to another group of this workload.
         case divided
-        /// The state's process has ended, and the next one hasn't opened its files yet.
+        /// The state's process has exited, and its replacement hasn't opened the files yet.
         case ended
     }
 
@@ -39,9 +39,9 @@ package struct GroupTrouble: Hashable, Sendable {
         self.fix = fix
     }
 
-    /// No command is answered meanwhile.
+    /// Whether the problem makes the state unavailable.
     package var stops: Bool { kind != .pair }
-    /// Waiting won't resolve the problem.
+    /// Whether the problem is permanent, so that waiting won't resolve it.
     var isFinal: Bool { kind == .copied || kind == .outdated }
     var sentence: String { "\(text): \(fix)" }
 }
@@ -53,7 +53,7 @@ extension GroupTrouble {
 }
 
 extension StrongReplica {
-    /// Finds out what is wrong, and tells the owner when that changes.
+    /// Diagnoses the Raft group once a second, and notifies the owner when the diagnosis changes.
     mutating func lookAtGroup(at now: Now) {
         guard now.monotonic >= nextCheck, let core else { return }
         nextCheck = now.monotonic + .seconds(1)
@@ -62,9 +62,9 @@ extension StrongReplica {
             suspicion = found
             suspectedAt = now.monotonic
         }
-        // An election takes a moment, and so does connecting to the others at the start.
+        // Wait three seconds before reporting, because an election or connecting at startup takes a moment.
         let isSure = found?.stops == true && suspectedAt + .seconds(3) <= now.monotonic
-        // A state that answers again says so at once.
+        // Clear the report immediately once the state is available again.
         let next = isSure || isLasting(at: now) ? found : found?.stops == true ? trouble : nil
         if next != trouble {
             trouble = next
@@ -158,7 +158,7 @@ extension StrongReplica {
         for client in clients { server.refuse(client, "NOREPLICAS " + trouble.sentence) }
     }
 
-    /// Refuses this turn's requests if they can never be answered. Returns false if they still may be.
+    /// Rejects this turn's requests if they can never be answered. Returns whether it rejected them.
     mutating func refuseInVain(_ askings: [GroupAsking], at now: Now) -> Bool {
         guard let trouble, trouble.isFinal, isLasting(at: now) else { return false }
         refuse(askings.map(\.client), trouble)
@@ -167,6 +167,6 @@ extension StrongReplica {
 }
 
 extension Limits {
-    /// A problem that lasts this long is reported at the terminal, and clients stop waiting for answers that can't come.
+    /// How long a problem must last before it is reported at the terminal and, if it is permanent, waiting clients get an error.
     static let groupTroubleTimeout = MonotonicTime.Duration.seconds(10)
 }

@@ -1,9 +1,9 @@
-// A whole keyspace as mutations that make it again.
+// Converts a whole keyspace into the mutations that recreate it.
 
 import Primitives
 
 extension Keyspace {
-    /// - Parameter take: is given pieces of mutations, of which one is larger only where a single element is.
+    /// Passes the mutations that recreate the keyspace to `take`, in batches. A batch ends as soon as it reaches `bytes`.
     func snapshot(atMost bytes: Int, _ take: ([Mutation]) -> Void) {
         var piece: [Mutation] = []
         var size = 0

@@ -1,4 +1,4 @@
-// Converts a replica's files into the initial state of another replica. Each may be eventual or strong.
+// Converts a replica's files into the initial state of another replica. Either may use eventual or strong consistency.
 
 import Primitives
 
@@ -7,7 +7,7 @@ extension StateContents {
         case eventual, strong
     }
 
-    /// The kind of state, as told by its first contents.
+    /// The consistency mode that wrote these contents, inferred from the snapshot or the first record.
     package var kind: Kind {
         if let first = records.first, chunks.isEmpty {
             // An eventual replica's log begins with its epoch, 4 bytes.
@@ -17,15 +17,15 @@ extension StateContents {
         return (try? PersistentState(encoded: chunks.flatMap { $0 })) == nil ? .eventual : .strong
     }
 
-    /// A log of the other kind, or of a new group, that shows what this one shows.
+    /// Returns the initial log of a new replica with the same visible data, in either consistency mode.
     ///
     /// - Parameters:
-    ///   - name: of the replica that takes it, which must never have written anything.
-    ///   - files: the group of that replica's files.
-    ///   - group: of a strong state, which begins with this replica alone.
-    ///   - seed: random, for the hash of the keys.
-    ///   - hasUsers: false leaves out the users of ACL SETUSER.
-    /// - Throws: Why what is stored here can't be read.
+    ///   - name: the new replica's name, which must never have been used for a write.
+    ///   - files: the group ID in that replica's file headers.
+    ///   - group: under strong consistency, the ID of the Raft group, which starts with only this replica.
+    ///   - seed: a random seed for hashing keys.
+    ///   - hasUsers: false to omit the ACL users.
+    /// - Throws: `StateUnreadable` if these contents can't be decoded.
     package func begun(
         as kind: Kind, name: [UInt8], files: StateGroup, group: UInt64, at now: Now, seed: UInt64,
         hasUsers: Bool = true
@@ -84,7 +84,7 @@ extension StateContents {
         return persistentState
     }
 
-    /// The end of a strong state's log; the replica with the later end has more. Nil: it can't be read.
+    /// The last position of the Raft log; the replica with the later position has more data. Nil if this isn't a readable Raft log.
     package var end: RaftPosition? {
         guard kind == .strong, let persistentState = try? persistentState() else { return nil }
         let last = persistentState.snapshot.lastIncluded

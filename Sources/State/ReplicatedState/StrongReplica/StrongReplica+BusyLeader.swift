@@ -1,21 +1,23 @@
-// A follower's requests while the leader runs a long script.
+// Handles a follower's requests while the leader runs a long script.
 //
-// The leader says so after a moment. The follower then keeps new requests back, since one that has left may run, and so can't be
-// refused. They go to the leader when the script ends, or are answered BUSY once it has run for `scriptBusyDuration`.
+// The leader announces a long script after a moment. The follower then holds new requests back, because a request that has been
+// sent may still run, and so can't be rejected. They are sent when the script ends, or are answered BUSY once it has run for
+// `scriptBusyDuration`.
 
 import Primitives
 
 struct BusyLeader {
     let node: RaftNodeID
-    /// From when requests are refused.
+    /// The time from which requests are answered BUSY.
     var refusesAt: MonotonicTime
-    /// The notice of the script's end may be lost, so each notice counts for a second alone.
+    /// The time at which the leader no longer counts as busy. Each notice is valid for only a second, because the final one may
+    /// be lost.
     var endsAt: MonotonicTime
     var held: [GroupAsking] = []
 }
 
 extension GroupKeepalive {
-    /// A leader's notices that its scripts have run for this long; nil: they have ended.
+    /// Returns the leader's notices to its followers that scripts have been running for `duration`, or have finished if that is nil.
     package func notices(ofScripts duration: MonotonicTime.Duration?) -> [(to: InstanceID, message: [UInt8])]
     {
         guard isLeading else { return [] }
@@ -39,7 +41,7 @@ extension StrongReplica {
             endsAt: now.monotonic + .seconds(1), held: busyLeader?.held ?? [])
     }
 
-    /// The requests that may go to the leader now.
+    /// Returns the requests that may be sent to the leader now. While the leader is busy, requests are held or answered BUSY.
     mutating func passing(_ askings: [GroupAsking], at now: Now) -> [GroupAsking] {
         guard let busy = busyLeader else { return askings }
         guard now.monotonic < busy.endsAt, busy.node == core?.leader else {
@@ -50,7 +52,7 @@ extension StrongReplica {
             busyLeader?.held += askings
             return []
         }
-        // A read changes nothing, so one that has left can be refused too.
+        // Reject reads that were already sent too, which is safe because a read changes nothing.
         let clients: [ClientID] =
             reading.sorted { $0.key < $1.key }.flatMap(\.value) + (busy.held + askings).map(\.client)
         busyLeader?.held = []

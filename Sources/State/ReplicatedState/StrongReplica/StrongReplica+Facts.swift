@@ -1,8 +1,9 @@
-// A group's figures for INFO and WAIT, and the replica's client interface: thin wrappers around the server.
+// A Raft group's statistics for INFO and WAIT, and the replica's client interface, which wraps the server.
 
 import Primitives
 
-/// As of the last turn before the request, since a command runs inside the server.
+/// A Raft group's statistics. They are copied before a request runs, because a command runs inside the server and can't access
+/// the replica.
 final class GroupFacts {
     var leader: RaftNodeID?
     var own = RaftNodeID(0)
@@ -13,9 +14,9 @@ final class GroupFacts {
     var (last, commit, position): (UInt64, UInt64, UInt64) = (0, 0, 0)
     var log: StateLogStatus?
     var refused = 0
-    /// Replicas with another consistency, which have already been reported.
+    /// The peers with a different consistency mode that have already been reported.
     var mismatchedPeers: Set<InstanceID> = []
-    /// BGSAVE, during this turn.
+    /// Whether a client has requested a snapshot (BGSAVE) during this turn.
     var wantsSnapshot = false
     var lastSnapshot: WallTime?
 
@@ -25,7 +26,7 @@ final class GroupFacts {
             (name: "raft", heading: "Raft", fields: { self.groupFields }),
             (name: "storage", heading: "Storage", fields: { self.log?.fields(fsync: "always") ?? [] }),
         ]
-        // An answered write is on the disks of a majority of the voters.
+        // WAIT reports the other voters in a majority, because an acknowledged write is on the disks of a majority.
         hooks.acknowledgedReplicas = { self.members.voters.count / 2 }
         hooks.beginSnapshot = { self.wantsSnapshot = true }
         hooks.lastSnapshot = { self.lastSnapshot }
@@ -49,7 +50,7 @@ final class GroupFacts {
 }
 
 extension RaftNodeID {
-    /// Sixteen digits, as INFO has it.
+    /// The ID as sixteen hexadecimal digits, as INFO shows it.
     package var text: String {
         let digits = String(number, radix: 16)
         return String(repeating: "0", count: 16 - digits.count) + digits
@@ -71,7 +72,7 @@ extension StrongReplica {
 
     // MARK: Clients
 
-    /// A connection. Returns nil at the limit of connections.
+    /// Registers a new client connection. Returns nil if the connection limit is reached.
     package mutating func accepted(from address: String, to local: String, at now: Now) -> ClientID? {
         server.open(address: address, localAddress: local, now: clock.now(now))
     }
@@ -85,27 +86,27 @@ extension StrongReplica {
         server.close(client, now: clock.now(now))
     }
 
-    /// The client doesn't take its answers, or takes them again.
+    /// Records that the client has stopped reading its replies, or has resumed.
     package mutating func paused(_ client: ClientID, _ isPaused: Bool) { server.setPaused(client, isPaused) }
 
     package mutating func wantsInput(from client: ClientID) -> Bool { server.wantsInput(client) }
 
-    /// Visits the answers that may leave.
+    /// Passes the replies that may be sent now to `visit`.
     package mutating func takeOutput(
         _ visit: (ClientID, UnsafeRawBufferPointer, _ closes: Bool) -> Void
     ) { server.takeOutput(visit) }
 
-    /// Requests that arrive during a sync share the next round.
+    /// Always false, because requests that arrive during a sync are batched into the next round anyway.
     package var answersAwaitDisk: Bool { mutating get { false } }
     package var wantsOutcomes: Bool { mutating get { true } }
 
-    /// Runs the scripts of EVAL and its relatives.
+    /// Sets the engine that runs the scripts of EVAL and related commands.
     package mutating func use(_ engine: any ScriptEngine) {
         hooks.scriptEngine = engine
         server.setHooks(hooks)
     }
 
-    /// For the simulator's reports.
+    /// A description of the replica's internal state, for the simulator's reports.
     package var status: String {
         guard let core else { return "reads its log" }
         return
@@ -115,7 +116,7 @@ extension StrongReplica {
             + "\(waiting.count), astray \(hasDiverged), save \(isSaveWanted), image \(isSnapshotWanted)"
     }
 
-    /// For a log line.
+    /// A short description of the replica, for log messages.
     package var summary: String {
         "replica \(StrongReplica.node(named: settings.name).text), entry \(position)"
     }

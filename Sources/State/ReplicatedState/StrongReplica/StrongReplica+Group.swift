@@ -1,31 +1,31 @@
-// The group's peers: their hellos, and how a newcomer joins.
+// A Raft group's peers: their hello messages, and how a new replica joins.
 //
 // Theory of operation
 //
-//   Each session begins with a hello, which names the group and the replica. One that belongs to no group yet joins
-//   that of a replica that sends it a hello; the leader takes it in as a learner, and it votes once it has caught up. A replica of
-//   another group, or one whose disk is older than what it has said, is told so and not listened to.
+//   Each session begins with a hello, which names the group and the replica. A replica that has no group yet joins the group
+//   named in a hello that it receives. The leader adds it as a learner, and it votes once it has caught up. A replica of another
+//   group, or one whose disk is older than its earlier messages, is notified and then ignored.
 
 import Primitives
 
 /// A connected replica.
 struct StrongPeer {
     let instance: InstanceID
-    /// Nil: it hasn't sent a hello, or isn't listened to.
+    /// The peer's Raft node ID, or nil if it hasn't sent a hello or is being ignored.
     var node: RaftNodeID?
     /// The bytes of an incomplete message.
     var arriving: [UInt8] = []
-    /// The peer is about to shut down.
+    /// Whether the peer is about to shut down.
     var isLeaving = false
     var isGuest = false
     var isWitness = false
-    /// The peer belongs to another group.
+    /// Whether the peer belongs to another Raft group.
     var isForeign = false
-    /// Messages of this turn, each behind its length.
+    /// The length-prefixed messages to send to the peer at the end of this turn.
     var leaving: [[UInt8]] = []
-    /// The peer accepts large messages in pieces.
+    /// Whether the peer accepts large messages in pieces.
     var takesPieces = false
-    /// The keyspace events that it publishes.
+    /// The classes of keyspace events that the peer publishes.
     var events: KeyEventClasses = []
     var lane = GroupLane()
     var arrival = GroupArrival()
@@ -35,22 +35,22 @@ struct StrongPeer {
 struct GroupHello: Hashable {
     static let version: UInt8 = 1
 
-    /// The sender's group; 0: none.
+    /// The ID of the sender's group, or 0 if it has none yet.
     var group: UInt64
     var node: RaftNodeID
-    /// How often the sender was started.
+    /// The sender's incarnation, a number that increases each time it starts.
     var incarnation: UInt64
-    /// The receiver's incarnation as the sender knows it; 0: none.
+    /// The receiver's latest incarnation that the sender knows of, or 0.
     var known: UInt64
-    /// The sender runs beside others, maybe for a moment only.
+    /// Whether the sender was started beside existing replicas, as a tool is, and so may run only briefly.
     var isGuest = false
-    /// The sender votes, and has none of the state.
+    /// Whether the sender is a witness, which votes but stores no data.
     var isWitness = false
-    /// The sender accepts large messages in pieces. Replicas of earlier releases don't.
+    /// Whether the sender accepts large messages in pieces. Replicas of earlier releases don't.
     var takesPieces = true
-    /// The keyspace events that it publishes. Nil: it is of release 0.1.0, which has no consumer groups either.
+    /// The classes of keyspace events that the sender publishes. Nil if it runs release 0.1.0, which also lacks consumer groups.
     var events: UInt16?
-    /// The sender reads entries that name a large change; see StrongReplica+Summaries.swift.
+    /// Whether the sender can decode log entries that summarize a large change; see StrongReplica+Summaries.swift.
     var readsSummaries = true
 
     func encoded() -> [UInt8] {
@@ -65,7 +65,7 @@ struct GroupHello: Hashable {
         return out.bytes
     }
 
-    /// Ignores fields that later versions append.
+    /// Decodes a hello message, ignoring fields that later versions append.
     init(encoded bytes: [UInt8]) throws(CompactError) {
         var reader = CompactReader(bytes)
         _ = try reader.byte()
@@ -95,7 +95,7 @@ struct GroupHello: Hashable {
 }
 
 extension StrongReplica {
-    // MARK: Meeting
+    // MARK: Connecting to peers
 
     package mutating func replicaUp(_ instance: InstanceID, at now: Now, effects out: inout [Effect]) {
         peers.removeAll { $0.instance == instance }
@@ -146,7 +146,7 @@ extension StrongReplica {
             )
         }
         guard hello.known <= core.hardState.incarnation else {
-            // This replica's disk has forgotten its promises, so it must stay silent.
+            // This replica's disk was rolled back and may have lost its votes and acknowledgements, so it must stop participating.
             isOutdated = true
             for peerIndex in peers.indices { peers[peerIndex].node = nil }
             nextCheck = now.monotonic
@@ -156,7 +156,7 @@ extension StrongReplica {
             sendHello(instance, known: known)
             return refuse(peerIndex, "its directory is older than its earlier messages")
         }
-        // The peer's state may have restarted behind a session whose end wasn't seen here.
+        // Detect a restart by the incarnation, because the peer may have restarted without its session being seen to close.
         let isRestarted =
             incarnations.updateValue(hello.incarnation, forKey: hello.node) != hello.incarnation
         if hello.isGuest {
@@ -184,14 +184,14 @@ extension StrongReplica {
         self.core?.peerConnected(hello.node, at: now.monotonic)
     }
 
-    /// Tells the others when a client has changed which events this replica publishes.
+    /// Sends new hellos to the peers if a client has changed which events this replica publishes.
     mutating func sendHelloAgain() {
         guard server.keyspace.settings.events != announcedEvents else { return }
         announcedEvents = server.keyspace.settings.events
         for peer in peers { sendHello(peer.instance) }
     }
 
-    /// Runs before the leader executes a request: notes the events that peers want, and the features that they lack.
+    /// Records which events the peers need and which features they lack. Called before the leader executes a request.
     mutating func noteNeeds() {
         var (events, hasOlder): (KeyEventClasses, Bool) = ([], false)
         for peer in peers where !peer.events.isDisjoint(with: [.keyspace, .keyevent]) {
@@ -213,7 +213,7 @@ extension StrongReplica {
         facts.refused += 1
     }
 
-    /// The leader takes in those that belong to its group and aren't members yet.
+    /// On the leader, adds connected replicas of this group that aren't members yet as learners.
     mutating func welcome(at now: Now) {
         guard let core, core.isLeader else { return }
         if chooseWitness(core.members, at: now) { return }
@@ -225,7 +225,8 @@ extension StrongReplica {
             voters: members.voters, learners: members.learners + new, at: now.monotonic)
     }
 
-    /// Two voters have a witness as soon as one is there, and another one where the first is away.
+    /// Adds a connected witness to a group of two voters, or removes an absent witness so that another can replace it. Returns
+    /// whether the membership changed.
     private mutating func chooseWitness(_ members: RaftMembership, at now: Now) -> Bool {
         guard members.voters.count == 2 else { return false }
         let present = peers.filter { $0.isWitness && !$0.isLeaving }.compactMap(\.node)
@@ -238,10 +239,10 @@ extension StrongReplica {
 }
 
 extension Limits {
-    /// A replica that was started beside others, as tools are, votes after this.
+    /// The delay before a replica that was started beside existing ones, as tools are, may become a voter.
     static let groupGuestTimeout = MonotonicTime.Duration.seconds(3)
-    /// Entries that one message of the core gathers, and a piece of a snapshot.
+    /// The maximum size of the entries in one Raft message, and of a snapshot chunk.
     static let groupBatchBytes = 256 << 10
-    /// The duration of a few syncs on a fast disk.
+    /// The delay of entries to followers that the quorum doesn't need: about a few syncs on a fast disk.
     static let groupDeferralDelay = MonotonicTime.Duration.milliseconds(3)
 }

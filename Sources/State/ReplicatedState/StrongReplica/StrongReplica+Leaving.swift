@@ -3,15 +3,15 @@
 // Theory of operation
 //
 //   A group of two needs both replicas, so a tool that ran briefly beside a server would leave it without a quorum. A replica
-//   therefore tells the leader before it ends. If the remaining replicas are still a majority of the voters, nothing changes, and
-//   it keeps its vote for its return. Otherwise it gives up its vote, and regains one as a newcomer does. A killed replica says
-//   nothing, and the others wait for it, since it may have entries that they lack. With a witness a replica simply leaves.
+//   therefore notifies the leader before it exits. If the remaining replicas are still a majority of the voters, nothing changes,
+//   and it keeps its vote for its return. Otherwise it gives up its vote, and regains it as a new replica would. A killed replica
+//   sends no notice, and the others wait for it, because it may have entries that they lack. In a group with a witness, a replica
+//   simply leaves.
 
 import Primitives
 
 extension StrongReplica {
-    /// The process is to end soon. `leads(false)` says that the others
-    /// do without it.
+    /// Begins a clean shutdown. The `leads(false)` effect reports when the other replicas no longer need this one.
     package mutating func leave(at now: Now, effects out: inout [Effect]) {
         guard isServing, let core, peers.contains(where: { $0.node != nil }) else {
             return out.append(.leads(false))
@@ -32,7 +32,7 @@ extension StrongReplica {
     mutating func takeLeaving(from peerIndex: Int, at now: Now) {
         guard let node = peers[peerIndex].node, let core else { return }
         guard core.isLeader else {
-            // The leader's answer.
+            // On a follower, this message is the leader's permission to leave.
             if node == core.leader { effects.append(.leads(false)) }
             return
         }
@@ -41,7 +41,7 @@ extension StrongReplica {
         release(at: now)
     }
 
-    /// Releases the leaving replicas, after changing the membership if the others couldn't do without them.
+    /// Lets the departing replicas exit, after changing the membership if the rest would otherwise lack a quorum.
     mutating func release(at now: Now) {
         guard !leavers.isEmpty, let core else { return }
         guard core.isLeader else {
@@ -55,12 +55,12 @@ extension StrongReplica {
         let isStaying = { (node: RaftNodeID) -> Bool in present.contains(node) && !ending.contains(node) }
         var staying = members.voters.filter(isStaying)
         let isEnough = staying.count > members.voters.count / 2 || members.witness != nil
-        // A tool may have begun the state, with the others beside it.
+        // If no voter stays, promote the remaining learners. This happens if a short-lived tool founded the group.
         if staying.isEmpty { staying = members.learners.filter(isStaying) }
         let voters = isEnough || staying.isEmpty ? members.voters : staying
         let learners = members.learners.filter { !leavers.contains($0) && !voters.contains($0) }
         if voters != members.voters || learners != members.learners {
-            // This function runs again until the change is complete.
+            // Request the membership change. This function is called again until the change is complete.
             _ = self.core?.change(voters: voters, learners: learners, at: now.monotonic)
             return
         }

@@ -3,7 +3,7 @@
 import Primitives
 
 extension StrongReplica {
-    // MARK: The core
+    // MARK: Raft effects
 
     mutating func carryOut(_ effect: RaftEffect, at now: Now) {
         switch effect {
@@ -44,12 +44,12 @@ extension StrongReplica {
             noteSummaries(in: changes.mutations, at: index)
             server.apply(changes.mutations, now: clock.now(now))
         } catch {
-            // Continuing would diverge from the other replicas.
+            // Fail, because skipping the entry would make this replica diverge from the others.
             effects.append(.failed("cannot read a log entry: \(error); update mesh"))
         }
     }
 
-    /// The leader runs requests on all that its log has, agreed to or not.
+    /// Takes over as leader, and applies the whole log, committed or not, because the leader runs requests on that state.
     private mutating func lead(_ term: UInt64, at now: Now) {
         waiting = []
         facts.leader = core?.id
@@ -61,13 +61,13 @@ extension StrongReplica {
     /// Applies the log entries that the keyspace doesn't have yet.
     private mutating func catchUp(to index: UInt64, at now: Now) {
         for entry in core?.entries(after: position) ?? [] where position < index {
-            // Advance first, since clients that are served during `apply` have seen the entry.
+            // Advance `position` first, because clients that are served during `apply` see this entry.
             position += 1
             apply(entry, position, at: now)
         }
     }
 
-    // MARK: The disk
+    // MARK: Storage effects
 
     mutating func storing(
         at now: Now, _ input: (inout RaftStorage, inout [RaftStorage.Effect]) -> Void
@@ -113,7 +113,7 @@ extension StrongReplica {
                 ? "the disk is full, writes are refused until there is space"
                 : "disk space is available again"
             effects.append(.log(isFull ? .error : .notice, text))
-            // Another replica may have disk space.
+            // Transfer the leadership, because another replica may have disk space.
             if isFull { core?.transferLeadership(at: now.monotonic) }
         case .crash(let why): effects.append(.failed(why))
         }
@@ -131,7 +131,7 @@ extension StrongReplica {
         sendHelloEarly(at: now)
     }
 
-    /// Takes a snapshot in place of all that is in the keyspace. False: it can't be read.
+    /// Replaces the keyspace's contents with a snapshot. Returns false if the snapshot can't be decoded.
     private mutating func load(_ snapshot: RaftSnapshot, at now: Now) -> Bool {
         server.forgetAll(now: clock.now(now))
         position = snapshot.lastIncluded.index
@@ -147,7 +147,8 @@ extension StrongReplica {
 
     // MARK: Snapshots
 
-    /// Makes the requested snapshots, once the keyspace holds exactly the committed state.
+    /// Creates the requested snapshots once the keyspace holds exactly the committed state, and then runs the requests that
+    /// waited. Returns whether it did so.
     mutating func makeSnapshots(at now: Now) -> Bool {
         if facts.wantsSnapshot {
             facts.wantsSnapshot = false
@@ -169,10 +170,10 @@ extension StrongReplica {
         return true
     }
 
-    // MARK: A keyspace that went astray
+    // MARK: Reloading a diverged keyspace
 
-    /// A leader has refused a request that it had run. The group hears the refusal first, and gets another leader, so that
-    /// nobody waits while the log is read.
+    /// Returns whether the log may be reloaded now. A leader that has rejected a request after running it first commits the
+    /// rejection and transfers the leadership, so that the group doesn't wait for the reload.
     mutating func mayReopen(at now: Now) -> Bool {
         guard let core, core.isLeader else { return true }
         guard core.commitIndex == core.last.index else { return false }
@@ -181,7 +182,7 @@ extension StrongReplica {
         return self.core?.isTransferringLeadership != true
     }
 
-    /// Closes the log, to read it again. Nothing is heard meanwhile.
+    /// Closes the log in order to reload the keyspace from it. Messages from peers are ignored meanwhile.
     mutating func reopen(at now: Now) {
         phase = .reopening
         endPulse()
@@ -190,7 +191,7 @@ extension StrongReplica {
         storing(at: now) { storage, found in storage.close(at: now.monotonic, &found) }
     }
 
-    /// The next log must not hear of the last one's jobs.
+    /// Opens the log again once all disk jobs of the closed log have finished, so that the new log doesn't receive their outcomes.
     mutating func openAgain(at now: Now) {
         guard isClosed, jobs == 0 else { return }
         isClosed = false

@@ -2,13 +2,13 @@
 //
 // Theory of operation
 //
-//   A byte for the type, the value, the version in two bytes and the CRC-64 of all of it in eight, both
-//   little-endian. Collections are written element by element, as Redis writes the large ones, and strings
-//   without compression. What is read is all that Redis 4 to 7.0 writes but modules: compressed
-//   strings, and small collections as a ziplist, a listpack or an intset, which is one string.
+//   A payload consists of a type byte, the value, a two-byte version and an eight-byte CRC-64 of all of that, both little-endian.
+//   Collections are written element by element, as Redis writes large ones, and strings are written uncompressed. The decoder
+//   reads everything that Redis 4 to 7.0 writes except modules. That includes compressed strings, and small collections stored in
+//   one string as a ziplist, a listpack or an intset.
 //
-//   A payload is untrusted: each length is checked against the remaining bytes, and no memory is reserved for data that is only
-//   announced.
+//   A payload is untrusted: each length is checked against the remaining bytes, and no memory is reserved on the basis of a
+//   declared length alone.
 
 import Primitives
 
@@ -75,7 +75,7 @@ enum DumpPayload {
         return ByteString(out.bytes)
     }
 
-    // MARK: FUNCTION DUMP: each library's code, behind a byte that says so
+    // MARK: FUNCTION DUMP: each library's code, preceded by a marker byte
 
     private static let libraryMark: UInt8 = 245
 
@@ -101,7 +101,7 @@ enum DumpPayload {
 
     // MARK: Reading
 
-    /// Whether the version is one that is known here, and the checksum is that of the rest.
+    /// Returns whether the payload has a supported version and a correct checksum.
     static func isIntact(_ payload: ByteString) -> Bool {
         let bytes = payload.bytes
         guard bytes.count >= footerBytes else { return false }
@@ -276,7 +276,7 @@ struct DumpReader {
         return number
     }
 
-    /// A length, or the number of a special encoding of a string.
+    /// Reads an RDB length. If `isSpecial` is true, the number identifies a special string encoding instead.
     private mutating func length() throws(DumpPayload.BadData) -> (UInt64, isSpecial: Bool) {
         let first = try byte()
         switch first >> 6 {
@@ -329,7 +329,7 @@ struct DumpReader {
     private func text(_ number: Int64) -> ByteString { ByteString(DecimalText.bytes(of: number)) }
 }
 
-/// CRC-64 as Redis has it (Jones): polynomial 0xAD93D23594C935A9, reflected, without complements.
+/// The CRC-64 variant that Redis uses (Jones): polynomial 0xAD93D23594C935A9, reflected, without initial or final inversion.
 enum CRC64 {
     private static let table: [UInt64] = (0..<256).map { byte in
         (0..<8).reduce(UInt64(byte)) { crc, _ in

@@ -1,17 +1,16 @@
-// Places on the globe as scores of a sorted set (geohash.c, geohash_helper.c).
+// Encodes geographic coordinates as scores of a sorted set (Redis's geohash.c and geohash_helper.c).
 //
 // Theory of operation
 //
-//   Longitude and latitude are 26 bits each, of the way from the least to the greatest, and are interleaved,
-//   longitude first: 52 bits, which a double holds exactly. A square of the globe is then a range of scores.
-//   What is near a place is looked for in the few squares, of whatever size it takes, that cover the box around
-//   it, and measured one by one.
+//   Longitude and latitude are each quantized to 26 bits and interleaved, longitude first. The resulting 52 bits fit exactly in a
+//   double, and each grid cell is a range of scores. A search scans the few cells, of whatever size is needed, that cover its
+//   bounding box, and measures the distance to each member.
 //
-//   Distances are those of the haversine formula on Redis's globe. The core has no C library, so the sines are
-//   its own; they are right to about the last bit, which no answer's four decimals show.
+//   Distances use the haversine formula with Redis's Earth radius. The core has no C library, so it implements its own
+//   trigonometric functions. Their error is in about the last bit, which is invisible in a reply's four decimals.
 
 struct Geohash: Equatable {
-    /// When interleaved, each longitude bit is above its latitude bit.
+    /// The quantized longitude. When interleaved, each longitude bit is above its latitude bit.
     private(set) var longitudeBits: UInt32
     private(set) var latitudeBits: UInt32
 
@@ -23,7 +22,7 @@ struct Geohash: Equatable {
         var longitude: Double
         var latitude: Double
 
-        /// Nil if the coordinates are out of range.
+        /// Creates coordinates in degrees. Returns nil if they are out of range.
         init?(_ longitude: Double, _ latitude: Double) {
             guard abs(longitude) <= Geohash.longitudeMaximum, abs(latitude) <= Geohash.latitudeMaximum
             else { return nil }
@@ -59,7 +58,7 @@ struct Geohash: Equatable {
         (0..<32).reduce(0) { $0 | UInt32(truncatingIfNeeded: bits >> UInt64($1 * 2) & 1) << UInt32($1) }
     }
 
-    /// The middle of its square.
+    /// The centre of this geohash's grid cell.
     var coordinates: Coordinates {
         func middle(_ bits: UInt32, _ maximum: Double) -> Double {
             let size = Double(1 << Geohash.bits)
@@ -71,10 +70,10 @@ struct Geohash: Equatable {
         return Coordinates(longitude, middle(latitudeBits, Geohash.latitudeMaximum))!
     }
 
-    /// As GEOHASH spells it: eleven digits of five bits, the last of which says nothing.
+    /// The geohash string that GEOHASH returns: eleven base-32 digits, of which the last is always 0.
     var text: ByteString {
         let digits = Array("0123456789bcdefghjkmnpqrstuvwxyz".utf8)
-        // The customary hash goes to the poles.
+        // Re-encode, because standard geohashes cover latitudes up to ±90°.
         let number = Geohash(coordinates, latitudeMaximum: 90).number
         var text: [UInt8] = []
         for position: UInt64 in 0..<10 {
@@ -88,7 +87,7 @@ struct Geohash: Equatable {
 // MARK: - Distances
 
 extension Geohash.Coordinates {
-    /// In metres.
+    /// The Earth's radius in metres, as in Redis.
     private static let earthRadius = 6372797.560856
 
     private static func radians(_ degrees: Double) -> Double { degrees * (Double.pi / 180) }
@@ -107,7 +106,7 @@ extension Geohash.Coordinates {
         Self.earthRadius * abs(Self.radians(other.latitude) - Self.radians(latitude))
     }
 
-    /// The distance to `other` if it lies within the shape around this point; otherwise nil.
+    /// Returns the distance to `other` if it is within `shape` centred on this point, and otherwise nil.
     func distance(to other: Self, within shape: GeoShape) -> Double? {
         switch shape {
         case .circle(let radius):
@@ -120,13 +119,13 @@ extension Geohash.Coordinates {
         }
     }
 
-    /// Score ranges that cover the shape: this point's range first, as in Redis, then the others in order.
+    /// Returns score ranges that cover `shape`. The range containing this point is first, as in Redis, and the rest are sorted.
     func ranges(of shape: GeoShape) -> [Range<UInt64>] {
         let (width, height) = shape.size
         let tall = height / 2 / Self.earthRadius * (180 / Double.pi) + 1e-5
         let south = max(latitude - tall, -Geohash.latitudeMaximum)
         let north = min(latitude + tall, Geohash.latitudeMaximum)
-        // Where a degree is shortest.
+        // Use the latitude nearest to a pole, where a degree of longitude is shortest.
         let shortest = Trigonometry.cosine(Self.radians(max(abs(south), abs(north))))
         let quarter = width / 4 / Self.earthRadius
         let sine = quarter < Double.pi / 2 ? Trigonometry.sine(quarter) / shortest : 1
@@ -156,7 +155,7 @@ extension Geohash.Coordinates {
         guard let low = Self(west, south).map({ Geohash($0) }),
             let high = Self(east, north).map({ Geohash($0) })
         else { return [] }
-        // The greatest longitude and latitude are one beyond the last square, and have one of their own.
+        // The maximum longitude and latitude quantize to one past the last cell, and so get a cell of their own.
         let left = low.longitudeBits
         let bottom = low.latitudeBits
         let right = high.longitudeBits
@@ -182,7 +181,7 @@ extension Geohash {
     }
 }
 
-/// In metres.
+/// The area of a geospatial search, with dimensions in metres.
 enum GeoShape {
     case circle(radius: Double)
     case box(width: Double, height: Double)
@@ -195,16 +194,16 @@ enum GeoShape {
     }
 }
 
-/// Replacements for the C library's functions, for the angles that occur here.
+/// Replacements for the C library's trigonometric functions, for the range of angles that geohashes need.
 enum Trigonometry {
-    /// For angles in -2π ... 2π.
+    /// Returns the sine of an angle between -2π and 2π.
     static func sine(_ angle: Double) -> Double { value(angle, quarters: 0) }
     static func cosine(_ angle: Double) -> Double { value(angle, quarters: 1) }
 
     /// The sine of the angle plus this many quarter turns.
     private static func value(_ angle: Double, quarters: Int) -> Double {
         let turns = (angle / (Double.pi / 2)).rounded()
-        // π/2 in two parts, so that nothing is lost near its multiples.
+        // Subtract π/2 in two parts, to preserve precision near its multiples.
         var rest = angle.addingProduct(-turns, 1.5707963267948966)
         rest = rest.addingProduct(-turns, 6.123233995736766e-17)
         switch (Int(turns) + quarters) & 3 {
@@ -219,13 +218,13 @@ enum Trigonometry {
     private static func series(_ x: Double, first: Int) -> Double {
         var sum = 0.0
         for power in stride(from: first + 18, through: first + 2, by: -2) {
-            // 1 − x²/((n−1)n) · (1 − …), from the inside.
+            // Evaluate 1 − x²/((n−1)n) · (1 − …) from the innermost term outwards.
             sum = x * x / Double((power - 1) * power) * (1 - sum)
         }
         return first == 1 ? x - x * sum : 1 - sum
     }
 
-    /// For values in 0 ... 1.
+    /// Returns the arcsine of a value between 0 and 1.
     static func arcsine(_ sine: Double) -> Double {
         guard sine <= 0.5 else {
             return Double.pi / 2 - 2 * arcsine(((1 - min(sine, 1)) / 2).squareRoot())

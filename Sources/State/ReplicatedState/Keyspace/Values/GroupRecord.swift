@@ -1,25 +1,25 @@
-// A consumer group as mutations, logs and replicas have it: values of its stream, under names that are no ids.
+// The representation of a consumer group in mutations, logs and replicas: values in its stream, under names that aren't entry IDs.
 //
 // Theory of operation
 //
-//   A stream is a map from names to bytes. A name of 16 bytes is an entry's id, and a longer one is a record of a group:
-//   its kind, an id, the group's name and a consumer's. Each record is set and removed by itself, so the eventual store
-//   merges groups as it merges entries, and knows nothing of them. A group is a function of its records, whatever their
-//   order; see `StreamGroup`.
+//   A stream is a map from names to bytes. A name of 16 bytes is an entry's ID. A longer name identifies a group record, and
+//   consists of its kind, an ID, the group's name and possibly a consumer's name. Each record is set and removed independently,
+//   so the eventually consistent store merges groups like entries, without knowing about them. A group's state depends only on
+//   its records, not on their order; see `StreamGroup`.
 
-/// A single fact about a consumer group; nil removes it.
+/// A single record of a consumer group's state. A nil value removes the record.
 enum GroupRecord {
-    /// The group delivers what lies behind this id, and had read so many entries by then.
+    /// The group delivers the entries after this ID. `read` is the number of entries read up to it.
     case start(EntryID, read: Int64?)
-    /// The highest id that was delivered, where a delivery doesn't move the start.
+    /// The highest delivered ID, used when deliveries don't move the group's start (under eventual consistency).
     case progress(StreamGroup.Position?)
-    /// When the consumer last read or claimed.
+    /// The time at which the consumer last read or claimed entries.
     case consumer(ByteString, seen: Int64?)
     case delivery(EntryID, StreamGroup.Delivery?)
     /// The entry with this fingerprint needs no further delivery.
     case done(EntryID, fingerprint: UInt64?)
 
-    /// Whether a name of a stream is that of such a record.
+    /// Returns whether a name in a stream identifies a group record rather than an entry.
     static func isName(_ name: ByteString) -> Bool { name.count > 16 }
 
     func mutation(of key: ByteString, _ group: ByteString) -> Mutation {
@@ -58,7 +58,7 @@ enum GroupRecord {
             : .setEntry(key, id: ByteString(name.bytes), ByteString(value.bytes))
     }
 
-    /// A value that can't be read is as none. Nil: the name is of no kind that is known here.
+    /// Decodes a group record. An unreadable value is treated as a removal. Returns nil if the name is malformed or of an unknown kind.
     static func read(_ bytes: ByteString, _ content: ByteString?) -> (group: ByteString, GroupRecord)? {
         var (name, value) = (CompactReader(bytes.bytes), CompactReader(content?.bytes ?? []))
         guard let kind = try? name.byte(), let id = try? name.id(), let group = try? name.string() else {
@@ -83,7 +83,7 @@ enum GroupRecord {
         return name.remaining == 0 ? (group, record) : nil
     }
 
-    /// For digests, which are the same wherever the same commands ran.
+    /// The record with its timestamp zeroed, so that digests are equal wherever the same commands ran.
     var withoutTime: GroupRecord {
         switch self {
         case .consumer(let name, _?): return .consumer(name, seen: 0)

@@ -1,29 +1,27 @@
-// The one table of the keyspace: keys, fields, members, and who waits for what.
+// The hash table used throughout the keyspace: for keys, fields, members and blocked clients.
 //
 // Theory of operation
 //
-//   Entries stand side by side in pages of 512, without holes: entry `count - 1` is the last. A page is
-//   never copied when the table grows, so that growing stalls nobody, and an entry at any index is live, so
-//   that one is drawn by drawing an index.
+//   Entries are stored densely in pages of 512, so entry `count - 1` is the last. Pages aren't copied when the table grows, so
+//   growth causes no stall. Every index holds a live entry, so a random entry is found by choosing a random index.
 //
-//   Chains of indices lead from a bucket to its entries. When there are as many entries as buckets, a second
-//   array of buckets, twice as long, takes over; each change of the table moves a bucket, and a lookup asks
-//   both. A table of at most eight entries has no buckets and is searched from its first to its last.
+//   Each bucket heads a chain of entry indices. When there are as many entries as buckets, a bucket array of twice the size is
+//   allocated. Each change then migrates one bucket, and lookups check both arrays. A table of at most eight entries has no
+//   buckets, and is searched linearly.
 //
-//   Order: as long as a table fits one page its entries stand in the order of their insertion, which is what
-//   Redis shows of small hashes. In a larger one the last entry fills the place of a removed one. The order
-//   depends on what was done to the table, never on the hash's key.
+//   Order: while a table fits in one page, its entries are in insertion order, as in Redis's small hashes. In a larger table, the
+//   last entry fills the gap left by a removed one. The order depends on the operations performed, never on the hash seed.
 //
-//   SCAN's cursor counts buckets with its bits reversed (Redis's dictScan): bucket b of a table is the
-//   buckets b and b + n of the table twice as long, and in that order no bucket that was passed comes again
-//   with a longer or shorter table. What stands in the table from the first call to the last is returned.
+//   SCAN's cursor counts buckets in bit-reversed order (Redis's dictScan). Bucket b of a table corresponds to the buckets b and b
+//   + n of a table twice as large, so a resize doesn't bring back buckets that the cursor has passed. Every entry that is present
+//   from the first call to the last is returned.
 
 struct HashTable<Value> {
     struct Entry {
         var key: ByteString
         var value: Value
         let hash: UInt32
-        /// The next entry of the same bucket; -1: none.
+        /// The index of the next entry in the same bucket, or -1 at the end of the chain.
         fileprivate var next: Int32
     }
 
@@ -34,7 +32,7 @@ struct HashTable<Value> {
     private(set) var keyBytes = 0
     private var pages: ContiguousArray<ContiguousArray<Entry>> = []
     private var buckets: Buckets = []
-    /// The buckets before the table grew or shrank; those below `moved` are empty.
+    /// The previous bucket array during incremental rehashing. Buckets below `moved` have been migrated and are empty.
     private var oldBuckets: Buckets = []
     private var moved = 0
     private let hash: SeededHash
@@ -43,12 +41,12 @@ struct HashTable<Value> {
 
     static var pageShift: Int { 9 }
     static var pageMask: Int { 511 }
-    /// Up to this number of entries keep their order.
+    /// The maximum number of entries for which insertion order is preserved.
     static var orderedMaximum: Int { 512 }
     private static var searchedMaximum: Int { 8 }
 
     var isEmpty: Bool { count == 0 }
-    /// The table grows or shrinks, and its entries are in two arrays of buckets.
+    /// Whether the table is being rehashed, so that its entries are spread over two bucket arrays.
     var isMoving: Bool { !oldBuckets.isEmpty }
 
     /// The entry at `index`, 0 ..< count.
@@ -58,7 +56,7 @@ struct HashTable<Value> {
         _modify { yield &pages[index &>> Self.pageShift][index & Self.pageMask] }
     }
 
-    // MARK: Finding
+    // MARK: Lookup
 
     @inline(__always)
     func index(of key: ByteString) -> Int? { index(of: key, hash: hash(key)) }
@@ -95,9 +93,9 @@ struct HashTable<Value> {
     var entries: FlattenSequence<ContiguousArray<ContiguousArray<Entry>>> { pages.joined() }
     var keys: [ByteString] { entries.map(\.key) }
 
-    // MARK: Changing
+    // MARK: Insertion and removal
 
-    /// Adds a key that isn't there.
+    /// Inserts a key that must not be in the table yet, and returns its index.
     @discardableResult
     mutating func insert(_ key: ByteString, _ value: Value) -> Int {
         growIfFull()
@@ -121,7 +119,7 @@ struct HashTable<Value> {
         return index
     }
 
-    /// Sets the value of a key; true: the key is new.
+    /// Sets the value of a key. Returns true if the key is new.
     @discardableResult
     mutating func set(_ key: ByteString, _ value: Value) -> Bool {
         if let index = index(of: key) {
@@ -166,11 +164,11 @@ struct HashTable<Value> {
 
     mutating func removeAll() { self = HashTable(hash: hash) }
 
-    /// Moves some more buckets, where the table is growing or shrinking.
+    /// Migrates up to `steps` non-empty buckets, if the table is being rehashed.
     mutating func step(_ steps: Int = 1) {
         guard isMoving else { return }
         var left = steps
-        // Empty buckets cost little, yet not nothing.
+        // Limit the number of empty buckets visited too, because skipping them is cheap but not free.
         var empty = steps &* 10
         while left > 0, empty > 0 {
             guard moved < oldBuckets.count else {
@@ -196,12 +194,12 @@ struct HashTable<Value> {
         }
     }
 
-    // MARK: Links
+    // MARK: Bucket chains
 
-    /// Takes an entry out of its chain.
+    /// Removes an entry from its bucket's chain.
     private mutating func unlink(_ index: Int) { replaceLink(to: index, by: self[index].next) }
 
-    /// Makes the chain that leads to `old` lead to `new`.
+    /// Redirects the link that points to entry `old` to entry `new`.
     private mutating func relink(_ old: Int, to new: Int) {
         replaceLink(to: old, by: Int32(truncatingIfNeeded: new))
     }
@@ -239,7 +237,7 @@ struct HashTable<Value> {
         return false
     }
 
-    /// Entries above `index` of the only page stand one lower than their links say.
+    /// Decrements all links above `index`, after a removal has shifted the later entries of the only page down.
     private mutating func renumber(above index: Int) {
         guard !buckets.isEmpty else { return }
         let limit = Int32(truncatingIfNeeded: index)
@@ -266,7 +264,7 @@ struct HashTable<Value> {
     }
 
     private mutating func resize(to size: Int) {
-        // The last move is done before the next one begins; there is seldom anything left of it.
+        // Finish the previous rehash before starting the next. Usually it is already complete.
         while isMoving { step(1 << 10) }
         oldBuckets = buckets
         moved = 0
@@ -281,7 +279,7 @@ struct HashTable<Value> {
 
     // MARK: SCAN
 
-    /// Visits the indices of one cursor step and returns the next cursor; zero: all is visited.
+    /// Visits the entry indices of one SCAN step, and returns the next cursor, which is zero when the scan is complete.
     func scan(_ cursor: UInt64, _ visit: (Int) -> Void) -> UInt64 {
         guard !buckets.isEmpty else {
             for index in 0..<count { visit(index) }
@@ -297,7 +295,7 @@ struct HashTable<Value> {
         let large = oldBuckets.count < buckets.count ? buckets : oldBuckets
         let largeMask = UInt64(large.count - 1)
         walk(small[Int(cursor & smallMask)], visit)
-        // The buckets of the larger table that the smaller one's bucket stands for.
+        // Visit all buckets of the larger array that correspond to this bucket of the smaller array.
         repeat {
             walk(large[Int(cursor & largeMask)], visit)
             cursor = HashTable.advanced(cursor, mask: largeMask)

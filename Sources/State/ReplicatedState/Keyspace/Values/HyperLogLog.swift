@@ -1,34 +1,34 @@
-// An estimate of the number of distinct elements: HyperLogLog, as Redis keeps it in a string.
+// HyperLogLog, an estimator of the number of distinct elements, in Redis's string format.
 //
 // Theory of operation
 //
-//   16,384 registers of 6 bits. The lower 14 bits of an element's hash (MurmurHash64A) choose one, and it keeps
-//   the greatest number of trailing zeros of the other 50 bits, plus one. The estimate is Ertl's improved raw
-//   estimator (arXiv:1702.01284, algorithm 6), of how often each number stands in a register.
+//   There are 16,384 registers of 6 bits. The lower 14 bits of an element's hash (MurmurHash64A) select a register, which stores
+//   the greatest number of trailing zeros seen in the other 50 bits, plus one. The estimate is Ertl's improved raw estimator
+//   (arXiv:1702.01284, algorithm 6), computed from the histogram of register values.
 //
-//   The string: `HYLL`, the encoding in a byte, three zero bytes, and in eight bytes, little-endian, a count
-//   that Redis remembers, valid where its highest bit is 0. Then the registers, dense (0): 6 bits each from the
-//   low end, or sparse (1), runs of equal ones: 00xxxxxx x + 1 zeros, 01xxxxxx yyyyyyyy xy + 1 zeros, 1vvvvvxx
-//   x + 1 times v + 1. Which of the equal spellings stands there is Redis's choice, so that a GET of both gives
-//   the same bytes: a run is split where a register changes, and neighbours are joined from the run before on.
+//   The string starts with `HYLL`, an encoding byte, three zero bytes, and Redis's cached count (eight bytes, little-endian,
+//   valid if its highest bit is 0). The registers follow. The dense encoding (0) has 6 bits for each, starting at the low bits.
+//   The sparse encoding (1) has runs: 00xxxxxx is x + 1 zeros, 01xxxxxx yyyyyyyy is xy + 1 zeros, and 1vvvvvxx is x + 1 times the
+//   value v + 1. Runs are split and joined as in Redis, so that GET returns the same bytes: a run is split where a register
+//   changes, and neighbours are joined starting at the previous run.
 //
-//   Anybody may SET such a string, so nothing of its contents is believed.
+//   Any client can SET such a string, so its contents are untrusted.
 
 struct HyperLogLog {
     static let registers = 16_384
     private static let headerBytes = 16
     private static let denseBytes = headerBytes + registers * 6 / 8
-    /// The hash's bits that remain after the register's number.
+    /// The number of hash bits that remain after the register index.
     private static let rankBits = 50
 
     private(set) var bytes: [UInt8]
 
     struct Corrupted: Error {}
 
-    /// No element: sparse, one run.
+    /// Creates an empty HyperLogLog: the sparse encoding with a single run of zeros.
     init() { bytes = Array("HYLL".utf8) + [1] + [UInt8](repeating: 0, count: 11) + [0x7F, 0xFF] }
 
-    /// Nil if the string isn't a HyperLogLog.
+    /// Wraps an existing string. Returns nil if it isn't a HyperLogLog.
     init?(_ string: ByteString) {
         bytes = string.bytes
         guard bytes.count >= HyperLogLog.headerBytes, bytes.starts(with: Array("HYLL".utf8)), bytes[4] <= 1,
@@ -48,7 +48,7 @@ struct HyperLogLog {
 
     // MARK: Adding
 
-    /// - Returns: Whether a register has changed.
+    /// Adds an element, and returns whether a register changed.
     mutating func add(_ element: ByteString, sparseMaximum: Int) throws(Corrupted) -> Bool {
         let hash = element.withUnsafeBytes(HyperLogLog.hash)
         let rest = hash >> 14 | 1 << UInt64(HyperLogLog.rankBits)
@@ -84,13 +84,13 @@ struct HyperLogLog {
         bytes[position + 1] = bytes[position + 1] & ~UInt8(mask >> 8) | UInt8(bits >> 8)
     }
 
-    // MARK: Sparse
+    // MARK: Sparse encoding
 
     private struct Run {
-        /// 0: zeros.
+        /// The value of each register in the run, which may be zero.
         var value: UInt8
         var count: Int
-        /// How many bytes spell it.
+        /// The size of the run's encoding, in bytes.
         var width = 1
 
         static let countMaximum = 4
@@ -101,8 +101,8 @@ struct HyperLogLog {
             self.count = count
         }
 
-        /// The run at `position`. Of a long run that is cut off the missing byte counts as 0, which is what Redis
-        /// finds behind the end of its strings.
+        /// Decodes the run at `position`. If a two-byte run is truncated, the missing byte reads as 0, like the terminator of
+        /// Redis's strings.
         init(_ bytes: [UInt8], at position: Int) {
             let byte = bytes[position]
             if byte & 0x80 != 0 {
@@ -124,7 +124,7 @@ struct HyperLogLog {
         }
     }
 
-    /// nil: there is no room for it in this encoding.
+    /// Raises a register in the sparse encoding, and returns whether it changed. Returns nil if the dense encoding is needed.
     private mutating func raiseSparse(
         _ register: Int, to value: UInt8, _ maximum: Int
     ) throws(Corrupted) -> Bool? {
@@ -155,7 +155,7 @@ struct HyperLogLog {
         throw Corrupted()
     }
 
-    /// Joins equal neighbours where one run can spell them, within five steps.
+    /// Merges adjacent runs of equal value that fit in one run, examining at most five positions.
     private mutating func join(from start: Int) {
         var position = start
         for _ in 0..<5 where position < bytes.count {
@@ -186,7 +186,7 @@ struct HyperLogLog {
 
     // MARK: Reading
 
-    /// Raises 16,384 registers to the values of these.
+    /// Merges the registers into `values`, which has 16,384 elements, by taking the maximum of each.
     func merge(into values: inout [UInt8]) throws(Corrupted) {
         if isDense {
             for number in values.indices {
@@ -216,14 +216,14 @@ struct HyperLogLog {
         return runs
     }
 
-    /// The runs of the sparse encoding, as PFDEBUG DECODE spells them.
+    /// Returns the runs of the sparse encoding in the text format of PFDEBUG DECODE.
     func decoded() -> String {
         runs().map { run in
             run.value > 0 ? "v:\(run.value),\(run.count)" : "\(run.width == 1 ? "z" : "Z"):\(run.count)"
         }.joined(separator: " ")
     }
 
-    // MARK: The estimate
+    // MARK: Estimation
 
     static func estimate(_ values: [UInt8]) -> UInt64 {
         var counts = [Double](repeating: 0, count: 64)
@@ -232,7 +232,7 @@ struct HyperLogLog {
         var z = m * tau(1 - counts[rankBits + 1] / m)
         for rank in stride(from: rankBits, through: 1, by: -1) { z = (z + counts[rank]) * 0.5 }
         z += m * sigma(counts[0] / m)
-        // 1 / (2 ln 2)
+        // The estimator's constant, 1 / (2 ln 2).
         let alpha = 0.721347520444481703680
         return UInt64(exactly: (alpha * m * m / z).rounded(.toNearestOrAwayFromZero)) ?? 0
     }
@@ -265,9 +265,9 @@ struct HyperLogLog {
         }
     }
 
-    // MARK: The hash
+    // MARK: Hashing
 
-    /// MurmurHash64A (Appleby), with the seed that Redis takes.
+    /// Computes MurmurHash64A (Appleby) with Redis's seed.
     static func hash(_ bytes: UnsafeRawBufferPointer) -> UInt64 {
         let multiplier: UInt64 = 0xC6A4_A793_5BD1_E995
         var hash = 0xADC8_3B19 ^ (UInt64(bytes.count) &* multiplier)

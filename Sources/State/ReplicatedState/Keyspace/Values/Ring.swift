@@ -1,4 +1,4 @@
-/// A list's elements, in pages: it grows and shrinks at both ends, and a copy shares the pages that neither changes.
+/// A paged double-ended queue of a list's elements. Copies share the pages that neither of them changes.
 ///
 /// No page is empty, and all but the first and the last are full.
 struct Ring: Sendable {
@@ -52,7 +52,7 @@ struct Ring: Sendable {
     @inline(__always)
     private func size(_ page: Int) -> Int { pages[page].elements.count }
 
-    // MARK: One element
+    // MARK: Single elements
 
     mutating func append(_ element: ByteString) {
         if pages.isEmpty || size(pages.count - 1) == Ring.pageSize { pages.append(Page()) }
@@ -68,7 +68,7 @@ struct Ring: Sendable {
 
     mutating func popLast() -> ByteString { take(pages.count - 1, size(pages.count - 1) - 1) }
 
-    /// Inserts before `index`, 0 ... count. Each page on the shorter side passes an element on.
+    /// Inserts an element before `index` (0 ... count). Full pages on the shorter side each shift one element to their neighbour.
     mutating func insert(_ element: ByteString, at index: Int) {
         if index == count { return append(element) }
         var (page, position) = locate(index)
@@ -112,11 +112,11 @@ struct Ring: Sendable {
         return element
     }
 
-    // MARK: Many
+    // MARK: Ranges of elements
 
-    /// Removes `range`, which lies within 0 ..< count. At an end whole pages go, whose elements aren't touched.
+    /// Removes `range`, which must be within 0 ..< count. Whole pages are detached without touching their elements.
     ///
-    /// - Returns: those pages, to be freed.
+    /// - Returns: the detached pages, for the caller to free.
     @discardableResult
     mutating func remove(_ range: Range<Int>) -> [Page] {
         if range.count <= 1 {

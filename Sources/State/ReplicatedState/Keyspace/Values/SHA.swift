@@ -1,4 +1,4 @@
-/// The two hashes of FIPS 180-4 that Redis's commands show: SHA-1 names a script, SHA-256 stands for a password.
+/// The two FIPS 180-4 hashes that Redis's commands expose: SHA-1 for script names, and SHA-256 for passwords.
 enum SHA {
     static func sha1(_ message: [UInt8]) -> [UInt8] {
         digest(message, [0x6745_2301, 0xEFCD_AB89, 0x98BA_DCFE, 0x1032_5476, 0xC3D2_E1F0]) { h, w in
@@ -41,7 +41,8 @@ enum SHA {
         }
     }
 
-    /// - Parameter compress: takes the state and the sixteen words of a block, and returns what is added to the state.
+    /// Pads `message` and hashes it block by block. `compress` receives the state and a block's sixteen words, and returns the
+    /// values to add to the state.
     private static func digest(
         _ message: [UInt8], _ initial: [UInt32], _ compress: ([UInt32], inout [UInt32]) -> [UInt32]
     ) -> [UInt8] {

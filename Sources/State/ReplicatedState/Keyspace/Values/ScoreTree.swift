@@ -1,10 +1,10 @@
-// Members in the order of their scores, and of their bytes where scores are equal.
+// An order-statistics tree of members, sorted by score and then by their bytes.
 //
 // Theory of operation
 //
-//   A weight-balanced tree (Adams; Δ = 3, Γ = 2 of Hirai and Yamamoto) in numbered nodes: each node knows the size
-//   of its subtree, so that a rank is found, and found by, in O(log n). Nodes refer to each other by index,
-//   0 is the empty tree, and removed nodes are used again.
+//   This is a weight-balanced tree (Adams; Δ = 3, Γ = 2 of Hirai and Yamamoto). Each node stores the size of its subtree, so both
+//   finding a member's rank and finding the member at a rank take O(log n). Nodes refer to each other by index, index 0 is the
+//   empty tree, and removed nodes are reused.
 
 struct ScoreTree: Sendable {
     struct Node: Sendable {
@@ -15,7 +15,7 @@ struct ScoreTree: Sendable {
         fileprivate var size: Int32
     }
 
-    /// In pages, so that neither growing nor the first change of a copy moves all of them.
+    /// The node storage, which is paged so that neither growth nor the first change to a copy moves all nodes.
     private struct Nodes {
         private var pages: ContiguousArray<ContiguousArray<Node>> = [[Node(score: 0, member: "", size: 0)]]
         private(set) var count = 1
@@ -38,7 +38,7 @@ struct ScoreTree: Sendable {
 
     private var nodes = Nodes()
     private var root: Int32 = 0
-    /// The first of the nodes that are free, chained by `left`.
+    /// The head of the list of free nodes, which are linked through `left`.
     private var free: Int32 = 0
 
     init() {}
@@ -63,7 +63,8 @@ struct ScoreTree: Sendable {
         }
     }
 
-    /// The number of members before the first for which `isBefore` is false. `isBefore` is true up to some point.
+    /// Returns the number of leading members that satisfy `isBefore`, which must be true for a prefix of the order and false
+    /// afterwards.
     func countBefore(where isBefore: (Double, ByteString) -> Bool) -> Int {
         var rank = 0
         var node = Int(root)
@@ -82,7 +83,7 @@ struct ScoreTree: Sendable {
         countBefore { ScoreTree.isBefore($0, $1, score, member) }
     }
 
-    /// Visits `ranks`, which lie within 0 ..< count, in order.
+    /// Visits the members with the given ranks in order. `ranks` must be within 0 ..< count.
     func forEach(in ranks: Range<Int>, _ visit: (Double, ByteString) -> Void) {
         walk(root, 0, ranks, visit)
     }
@@ -101,9 +102,9 @@ struct ScoreTree: Sendable {
         a < b || a == b && x < y
     }
 
-    // MARK: Changing
+    // MARK: Insertion and removal
 
-    /// Adds a member that isn't there.
+    /// Inserts a member that must not be in the tree yet.
     mutating func insert(_ member: ByteString, score: Double) {
         let node = Node(score: score, member: member, size: 1)
         var index = free
@@ -117,7 +118,7 @@ struct ScoreTree: Sendable {
         root = inserting(index, into: root)
     }
 
-    /// Removes a member that is there with this score.
+    /// Removes a member, which must be in the tree with this score.
     mutating func remove(_ member: ByteString, score: Double) {
         root = removing(member, score, from: root)
         if root == 0 { self = ScoreTree() }

@@ -1,4 +1,4 @@
-/// SipHash-1-3 under a key of 128 bits: whoever doesn't know the key can't choose keys that collide.
+/// SipHash-1-3 with a 128-bit key. An attacker who doesn't know the key can't choose inputs that collide.
 struct SeededHash: Sendable {
     let k0: UInt64
     let k1: UInt64
@@ -85,7 +85,7 @@ package struct CommandRandom: Sendable {
         return word ^ word >> 31
     }
 
-    /// 0 ..< limit, which is above zero.
+    /// Returns a random integer in 0 ..< limit. `limit` must be positive.
     mutating func below(_ limit: Int) -> Int {
         Int(truncatingIfNeeded: next().multipliedFullWidth(by: UInt64(limit)).high)
     }

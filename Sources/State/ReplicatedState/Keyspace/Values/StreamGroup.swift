@@ -1,23 +1,23 @@
-// A consumer group of a stream: what is due, and what is pending at which consumer.
+// A consumer group of a stream: which entries are still to be delivered, and which are pending at which consumer.
 //
 // Theory of operation
 //
-//   An entry is due if it lies behind the group's start and no record says that it was delivered. With one writer
-//   (`strong`) a delivery moves the start, and that is all. Under `eventual` another replica's entry may arrive below ids
-//   that were delivered long ago. So the start stays, and each entry gets records of its own: `delivery` while it is
-//   pending, and `done` from its acknowledgement until it is deleted. These rules follow:
+//   An entry is due (still to be delivered) if it is after the group's start and has no record of a delivery. With a single
+//   writer (`strong`), a delivery simply moves the start. Under `eventual` consistency, another replica's entry may arrive with
+//   an ID below those delivered long ago. So the start doesn't move, and each entry gets its own records: `delivery` while it is
+//   pending, and `done` from its acknowledgement until it is deleted. This gives the following rules:
 //
-//   - A late entry has no record, and so is due.
-//   - `done` hides a `delivery` that another replica wrote meanwhile: acknowledgements add up.
-//   - Of two starts, from two XGROUP CREATE or SETID, the lower counts. Without a start there is no group, whatever
-//     else is left of it.
-//   - Records bear the entry's fingerprint. An entry that takes another's id in a merge is due, though that one was done.
+//   - An entry that arrives late has no record, and so is due.
+//   - `done` overrides a `delivery` that another replica wrote concurrently, so acknowledgements accumulate.
+//   - If two XGROUP CREATE or SETID commands leave two starts, the lower applies. A group without a start doesn't exist, even if
+//     other records remain.
+//   - Records carry the entry's fingerprint. If a merge replaces a done entry with another of the same ID, the new one is due.
 
-/// Changed by `StreamObject.apply` alone.
+/// A stream's consumer group. Its records are changed only through `StreamObject.apply`.
 final class StreamGroup {
     struct Position {
         var id: EntryID
-        /// How many entries the stream had been given up to the id; `unknown`.
+        /// The number of entries added to the stream up to `id`, or `unknown`.
         var read: Int64
 
         static let unknown: Int64 = -1
@@ -25,31 +25,31 @@ final class StreamGroup {
 
     struct Delivery {
         var consumer: ByteString
-        /// Milliseconds since 1970.
+        /// The time of the last delivery, in milliseconds since 1970.
         var time: Int64
         var count: Int64
-        /// The entry's fingerprint; 0: the start alone says whether it is due.
+        /// The entry's fingerprint, or 0 if only the group's start determines whether the entry is still to be delivered.
         var fingerprint: UInt64
     }
 
     struct Consumer {
-        /// Nil: it is known by its pending entries alone.
+        /// When the consumer was last active, or nil if it has no record and is known only from its pending entries.
         fileprivate(set) var seen: Int64?
         fileprivate(set) var pending = EntryIDs()
     }
 
     let name: ByteString
-    /// The lowest first.
+    /// The group's start positions, lowest first. Concurrent commands on different replicas can leave several.
     private(set) var starts: [Position] = []
     private(set) var progress: Position?
     private(set) var consumers: [ByteString: Consumer] = [:]
     private(set) var deliveries: [EntryID: Delivery] = [:]
     private(set) var done: [EntryID: UInt64] = [:]
-    /// The deliveries that aren't done.
+    /// The IDs of the entries that are delivered but not yet acknowledged.
     private(set) var pending = EntryIDs()
     private var consumerBytes = 0
 
-    /// Bounds of a search for due entries: none lies below the first, and none above the second has a record.
+    /// Bounds for finding undelivered entries: none is below `searchFrom`, and no entry above `highestRecorded` has a record.
     var searchFrom = EntryID.least
     private(set) var highestRecorded = EntryID.least
 
@@ -73,7 +73,7 @@ final class StreamGroup {
     }
     var start: EntryID { starts.first?.id ?? .greatest }
 
-    /// The last delivered id, as XINFO tells it.
+    /// The last-delivered position, as XINFO reports it.
     var position: Position {
         if let progress, progress.id > start { return progress }
         return starts.first ?? Position(id: .greatest, read: Position.unknown)
@@ -92,7 +92,7 @@ final class StreamGroup {
         return delivered != fingerprint && finished != fingerprint
     }
 
-    /// Nil: the entry isn't pending.
+    /// Returns the delivery record of an entry, or nil if the entry isn't pending.
     func delivery(of id: EntryID) -> Delivery? {
         guard let delivery = deliveries[id], done[id] != delivery.fingerprint else { return nil }
         return delivery
@@ -102,7 +102,7 @@ final class StreamGroup {
         consumers.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
     }
 
-    /// Each record, or each one's removal.
+    /// Returns all records of the group or, if `removing` is true, the records that remove them.
     func records(removing: Bool = false) -> [GroupRecord] {
         var all: [GroupRecord] = starts.map { .start($0.id, read: removing ? nil : $0.read) }
         if let progress { all.append(.progress(removing ? nil : progress)) }
@@ -114,7 +114,7 @@ final class StreamGroup {
         return all
     }
 
-    // MARK: Changing
+    // MARK: Applying records
 
     func apply(_ record: GroupRecord) {
         switch record {
@@ -130,7 +130,7 @@ final class StreamGroup {
         }
     }
 
-    /// Keeps the lists of pending entries as the records of this id have them.
+    /// Runs `body`, which changes the records of entry `id`, and then updates the pending lists to match.
     private func change(_ id: EntryID, _ body: () -> Void) {
         let before = delivery(of: id)?.consumer
         body()
@@ -143,7 +143,7 @@ final class StreamGroup {
 
     private func change(_ name: ByteString, _ body: (inout Consumer) -> Void) {
         let count = consumers.count
-        // Taken out, so that its list isn't copied.
+        // Remove the consumer from the dictionary first, to avoid a copy-on-write copy of its pending list.
         var consumer = consumers.removeValue(forKey: name) ?? Consumer()
         body(&consumer)
         if consumer.seen != nil || consumer.pending.count > 0 { consumers[name] = consumer }
@@ -151,7 +151,7 @@ final class StreamGroup {
     }
 }
 
-/// Ids in their order.
+/// A sorted set of stream entry IDs.
 struct EntryIDs {
     private var tree = ScoreTree()
 
@@ -171,10 +171,10 @@ struct EntryIDs {
     fileprivate mutating func remove(_ id: EntryID) { tree.remove(id.bytes, score: Double(id.milliseconds)) }
 }
 
-// MARK: - Groups and entries together
+// MARK: - Queries that combine a stream's entries and a group
 
 extension StreamObject {
-    /// The indices of the group's first due entries.
+    /// Returns the indices of the first `most` entries that the group has yet to deliver.
     func due(for group: StreamGroup, atMost most: Int) -> [Int] {
         guard let behind = group.start.next else { return [] }
         var found: [Int] = []
@@ -187,14 +187,14 @@ extension StreamObject {
         return found
     }
 
-    /// How many entries are due.
+    /// Returns the number of entries that the group has yet to deliver.
     func countDue(for group: StreamGroup) -> Int {
         guard let first = due(for: group, atMost: 1).first else { return 0 }
         let unrecorded = max(group.highestRecorded.next.map(position) ?? count, first)
         return (first..<unrecorded).count { group.isDue(self[$0]) } + count - unrecorded
     }
 
-    /// How many entries the stream had been given up to this id, where deletions leave no doubt of it.
+    /// Returns the number of entries added to the stream up to `id`, or `Position.unknown` if that can't be determined.
     func countAdded(through id: EntryID) -> Int64 {
         if added == 0 || id == last || count == 0 && id < last { return added }
         guard id < last, highestDeleted == .least || highestDeleted < self[0].id, id <= self[0].id else {
@@ -203,12 +203,12 @@ extension StreamObject {
         return removed &+ (id == self[0].id ? 1 : 0)
     }
 
-    /// Whether XDEL may have left a gap at this id or behind it.
+    /// Returns whether XDEL may have left a gap at or after `id`.
     func hasGap(from id: EntryID) -> Bool {
         count > 0 && highestDeleted != .least && highestDeleted >= max(id, self[0].id)
     }
 
-    /// How many entries the group has yet to read, by the counters; nil: it can't be told.
+    /// Returns the number of entries that the group has yet to read, computed from the counters, or nil if it can't be determined.
     func lag(of group: StreamGroup) -> Int64? {
         guard added != 0 else { return 0 }
         let position = group.position

@@ -1,6 +1,6 @@
 import Primitives
 
-/// An entry's id: milliseconds, and a number among those of the same millisecond.
+/// A stream entry's ID: a time in milliseconds, and a sequence number within that millisecond.
 package struct EntryID: Hashable, Comparable, Sendable {
     package var milliseconds: UInt64
     package var sequence: UInt64
@@ -13,7 +13,7 @@ package struct EntryID: Hashable, Comparable, Sendable {
         self.sequence = sequence
     }
 
-    /// Sixteen bytes, the most significant first; nil of any others.
+    /// Decodes an ID from sixteen big-endian bytes. Returns nil for any other length.
     package init?(_ bytes: ByteString) {
         guard bytes.count == 16 else { return nil }
         self.init(milliseconds: 0, sequence: 0)
@@ -23,7 +23,7 @@ package struct EntryID: Hashable, Comparable, Sendable {
         }
     }
 
-    /// As it is stored, in the order of the ids.
+    /// The stored form of the ID: sixteen bytes that sort in ID order.
     package var bytes: ByteString {
         var writer = CompactWriter()
         writer.id(self)
@@ -35,7 +35,7 @@ package struct EntryID: Hashable, Comparable, Sendable {
             ? left.sequence < right.sequence : left.milliseconds < right.milliseconds
     }
 
-    /// The id after this; nil: there is none.
+    /// The next higher ID, or nil if this is the greatest.
     var next: EntryID? {
         if sequence < .max { return EntryID(milliseconds: milliseconds, sequence: sequence + 1) }
         return milliseconds < .max ? EntryID(milliseconds: milliseconds + 1, sequence: 0) : nil
@@ -49,11 +49,11 @@ package struct EntryID: Hashable, Comparable, Sendable {
     var text: String { "\(milliseconds)-\(sequence)" }
 }
 
-/// Entries in the order of their ids. A stream may be empty: it still has the last id that it gave.
+/// A Redis stream: entries sorted by ID. An empty stream still remembers the last ID that it assigned.
 final class StreamObject {
     struct Entry {
         let id: EntryID
-        /// Fields and values in turn.
+        /// The entry's fields and values, alternating.
         let words: [ByteString]
 
         fileprivate var footprint: Int { words.reduce(64) { $0 &+ $1.count &+ 32 } }
@@ -69,12 +69,12 @@ final class StreamObject {
     private var entries: ContiguousArray<Entry> = []
     /// The index of the first entry. Trimming advances it, and the trimmed entries are freed later in bulk.
     private var start = 0
-    /// No later entry has an id as low as this.
+    /// The stream's last ID. A newly added entry must have a higher one.
     private(set) var last = EntryID.least
     /// The last id that was set explicitly, independent of the entries.
     private var said = EntryID.least
     private(set) var footprint = 0
-    /// How many entries were deleted or trimmed, and the highest id that XDEL took. XADD changes neither.
+    /// The number of entries deleted or trimmed, and the highest ID that XDEL has deleted. XADD changes neither.
     var removed: Int64 = 0
     var highestDeleted = EntryID.least
     /// The groups by name, including those that only have leftover records and no start.
@@ -93,7 +93,7 @@ final class StreamObject {
     }
 
     var count: Int { entries.count - start }
-    /// How many entries it was ever given.
+    /// The total number of entries ever added to the stream.
     var added: Int64 { removed &+ Int64(count) }
 
     subscript(index: Int) -> Entry { entries[start + index] }
@@ -132,14 +132,14 @@ final class StreamObject {
         for group in groups.values { group.searchFrom = min(group.searchFrom, id) }
     }
 
-    /// false: there was none.
+    /// Removes the entry with `id`. Returns false if there is none.
     @discardableResult
     func remove(_ id: EntryID) -> Bool {
         let position = position(of: id)
         guard position < count, self[position].id == id else { return false }
         footprint &-= self[position].footprint
         if position <= count / 2 {
-            // Consumers delete near the front of a long stream: the shorter side moves.
+            // Shift the shorter side, because consumers usually delete near the front of a long stream.
             for index in (start..<start + position).reversed() { entries.swapAt(index, index + 1) }
             entries[start] = Entry(id: id, words: [])
             start += 1
@@ -153,7 +153,7 @@ final class StreamObject {
         return true
     }
 
-    /// The last id is this, or that of an entry after it.
+    /// Sets the last ID explicitly. If an entry has a higher ID, that ID applies instead.
     func setLast(_ id: EntryID) {
         said = id
         settleLast()
@@ -183,9 +183,9 @@ final class StreamObject {
         if known == nil, !group.isEmpty { groups[name] = group }
     }
 
-    // MARK: As mutations
+    // MARK: Encoding as mutations
 
-    /// The name under which `removed` and `highestDeleted` are kept.
+    /// The name of the record that stores `removed` and `highestDeleted`.
     static let removalsName: ByteString = "-"
 
     func removals(of key: ByteString) -> Mutation {
@@ -210,7 +210,7 @@ final class StreamObject {
     }
 }
 
-/// An entry's fields and values as one value of its id, as mutations and replicas have it.
+/// Encodes an entry's fields and values as a single byte string, as used in mutations and by replicas.
 enum StreamWords {
     static func packed(_ words: [ByteString]) -> ByteString {
         var writer = CompactWriter()
@@ -218,7 +218,7 @@ enum StreamWords {
         return ByteString(writer.bytes)
     }
 
-    /// Nil for bytes that `packed` can't have produced.
+    /// Decodes an entry's fields and values. Returns nil if the bytes are malformed.
     static func unpacked(_ value: ByteString) -> [ByteString]? {
         var reader = CompactReader(value.bytes)
         var words: [ByteString] = []

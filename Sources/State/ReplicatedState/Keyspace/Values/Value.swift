@@ -2,10 +2,10 @@ import Primitives
 
 /// A key's value. Collections are objects, so that commands change them in place.
 enum Value {
-    /// A string that is the decimal form of this number.
+    /// A string stored as the integer that it spells in decimal.
     case integer(Int64)
     case text(ByteString)
-    /// As `text`, and was changed in place: OBJECT ENCODING calls it raw, however short it is.
+    /// A string that was modified in place. OBJECT ENCODING reports it as `raw`, however short it is.
     case raw(ByteString)
     case list(ListObject)
     case hash(HashObject)
@@ -13,7 +13,7 @@ enum Value {
     case sorted(SortedObject)
     case stream(StreamObject)
 
-    /// A string as it is stored: short decimal numbers as numbers.
+    /// Creates a string value, using the integer representation if the string is a canonical decimal integer.
     init(string: ByteString) {
         if string.count <= 20, let number = string.integer {
             self = .integer(number)
@@ -48,7 +48,7 @@ enum Value {
         }
     }
 
-    /// The bytes of a string; nil of anything else.
+    /// The bytes of a string value, or nil for any other type.
     var string: ByteString? {
         switch self {
         case .integer(let number): ByteString(DecimalText.bytes(of: number))
@@ -57,7 +57,7 @@ enum Value {
         }
     }
 
-    /// As OBJECT ENCODING says it.
+    /// The encoding name that OBJECT ENCODING reports.
     var encoding: String {
         switch self {
         case .integer: "int"
@@ -71,7 +71,7 @@ enum Value {
         }
     }
 
-    /// Roughly the bytes of memory it takes.
+    /// The value's approximate memory use, in bytes.
     var footprint: Int {
         switch self {
         case .integer: 0
@@ -85,7 +85,7 @@ enum Value {
         }
     }
 
-    /// How many pieces there are to free.
+    /// The number of elements in the value, as a measure of the work of freeing or copying it.
     var pieces: Int {
         switch self {
         case .integer, .text, .raw: 1
@@ -108,7 +108,7 @@ enum Value {
         }
     }
 
-    /// A value of its own with the same content.
+    /// Returns an independent copy of the value.
     func copied() -> Value {
         switch self {
         case .integer, .text, .raw: self
@@ -131,7 +131,7 @@ final class ListObject {
 final class HashObject {
     private(set) var table: HashTable<ByteString>
     private(set) var valueBytes = 0
-    /// Small enough for Redis's compact form; once it isn't, it never is again.
+    /// Whether the hash is small enough for Redis's compact listpack encoding. Once false, it stays false.
     var isListpack = true
 
     init(hash: SeededHash) { table = HashTable(hash: hash) }
@@ -142,7 +142,7 @@ final class HashObject {
         isListpack = other.isListpack
     }
 
-    /// true: the field is new.
+    /// Sets a field's value. Returns true if the field is new.
     @discardableResult
     func set(_ field: ByteString, _ value: ByteString, limits: KeyspaceSettings) -> Bool {
         if isListpack, max(field.count, value.count) > limits.hashListpackValue { isListpack = false }
@@ -167,7 +167,7 @@ final class HashObject {
 }
 
 final class SetObject {
-    /// In order, as long as every member is a number and there are few; nil: `table` has the members.
+    /// The sorted members, while the set is small and has only integers. Nil once the members are in `table`.
     private var integers: ContiguousArray<Int64>? = []
     private var table: HashTable<Void>
 
@@ -187,7 +187,7 @@ final class SetObject {
         return member.integer.map { SetObject.find($0, in: integers).found } ?? false
     }
 
-    /// false: it was there.
+    /// Adds a member. Returns false if it was already in the set.
     func add(_ member: ByteString, limits: KeyspaceSettings) -> Bool {
         if let integers {
             if let number = member.integer {
@@ -233,7 +233,7 @@ final class SetObject {
         return table.scan(cursor) { visit(table[$0].key) }
     }
 
-    /// Gives the compact form up.
+    /// Converts the set from the compact intset encoding to a hash table.
     func convert() {
         guard let numbers = integers else { return }
         for number in numbers { table.insert(ByteString(DecimalText.bytes(of: number)), ()) }
@@ -268,7 +268,7 @@ final class SortedObject {
 
     func score(of member: ByteString) -> Double? { table[member] }
 
-    /// Negative zero is preserved only in a set that isn't a listpack, as in Redis.
+    /// Sets a member's score. As in Redis, negative zero is preserved only if the set isn't a listpack.
     ///
     /// - Returns: Whether the member is new.
     @discardableResult
@@ -294,7 +294,7 @@ final class SortedObject {
         return false
     }
 
-    /// Becomes a listpack, where it is small enough.
+    /// Switches to the listpack encoding, if the set is small enough.
     func pack(_ limits: KeyspaceSettings) {
         guard !isListpack, count <= limits.sortedListpackEntries else { return }
         for index in 0..<count where table[index].key.count > limits.sortedListpackValue { return }
@@ -323,24 +323,24 @@ package struct KeyspaceSettings: Sendable {
     var sortedListpackEntries = 128
     var sortedListpackValue = 64
     var listListpackSize = -2
-    /// An approximate bound of a stream trims so many entries at a time.
+    /// The number of entries that approximate stream trimming removes at a time.
     var streamNodeEntries = 100
-    /// The longest string of a sparse HyperLogLog, in bytes.
+    /// The maximum size of a HyperLogLog in the sparse encoding, in bytes.
     var hyperLogLogSparseBytes = 3000
-    /// The longest string, in bytes.
+    /// The maximum length of a string, in bytes.
     var stringBytesMaximum = Limits.stateBulkBytesMaximum
-    /// All arguments of one request, in bytes.
+    /// The maximum total size of one request's arguments, in bytes.
     var requestBytesMaximum = Limits.stateRequestBytesMaximum
     /// The classes of keyspace events that are published.
     var events: KeyEventClasses = []
 
-    /// This replica's own number, below the step, with which generated stream ids end. 0: there are no other replicas, and ids
-    /// count by one.
+    /// This replica's offset within `streamSequenceStep`, which makes its generated stream IDs unique. If 0, there are no other
+    /// writers, and sequence numbers increase by one.
     package var streamSequence: UInt64 = 0
     /// The distance between the sequence numbers that one replica generates within a millisecond.
     package static let streamSequenceStep: UInt64 = 1 << 16
 
-    /// Others change the same keys.
+    /// Whether other replicas write to the same keys concurrently (eventual consistency).
     var hasReplicas: Bool { streamSequence != 0 }
 
     package init() {}
@@ -355,14 +355,14 @@ package struct KeyspaceSettings: Sendable {
 }
 
 extension ByteString {
-    /// The number whose decimal form this is.
+    /// The integer that these bytes spell in canonical decimal form, or nil.
     var integer: Int64? { withUnsafeBytes { DecimalText.integer($0) } }
-    /// The score that this spells.
+    /// The bytes parsed as a floating-point score, or nil if they aren't one.
     var double: Double? { withUnsafeBytes { DecimalText.double($0) } }
-    /// For people: bytes that aren't UTF-8 are replaced.
+    /// The bytes decoded as UTF-8 for display. Invalid sequences are replaced.
     var text: String { withUnsafeBytes { String(decoding: $0, as: UTF8.self) } }
 
-    /// Compares with an ASCII word in small letters, whatever the case.
+    /// Returns whether the bytes equal `word`, ignoring case. `word` must be lower-case ASCII.
     func isWord(_ word: StaticString) -> Bool {
         guard count == word.utf8CodeUnitCount else { return false }
         let other = UnsafeBufferPointer(start: word.utf8Start, count: word.utf8CodeUnitCount)
