@@ -40,7 +40,7 @@ struct Reload: Command {
 
     func answer() throws -> CommandOutput {
         let instances = try instances()
-        // All are compiled before the first is told: a wrong file must not reach half of them.
+        // Compile all configurations before sending any, so that an invalid file can't leave only some instances reloaded.
         let configurations: [WorkloadConfiguration] = try instances.map { try configuration(for: $0) }
         let bodies: [[UInt8]] = configurations.map { $0.encoded() }
         let results = AdminClient.ask(zip(instances, bodies).map { ($0.socket, .post("/reload", $1)) })
@@ -71,7 +71,8 @@ struct Reload: Command {
         return answer
     }
 
-    /// A service manager knows the file, and not what the workload in it is called.
+    /// Returns the instances to reload. They may be selected by the config file's path, because a service manager knows the file
+    /// but not the workload's name.
     private func instances() throws -> [Instance] {
         let paths = options.directories.paths
         guard workload.hasPrefix("/") else { return try Instance.named(workload, in: paths) }
@@ -87,7 +88,8 @@ struct Reload: Command {
 
     private func configuration(for instance: Instance) throws -> WorkloadConfiguration {
         let path = try file ?? Reload.path(of: instance)
-        // `mesh apply` names the runner's copy itself, once that is the new one.
+        // Reject a managed workload unless it is selected by path. `mesh apply` passes the path of the runner's copy once it has
+        // updated that copy.
         if !workload.hasPrefix("/"), path.hasPrefix(options.directories.paths.managedDirectory + "/") {
             let name = try WorkloadName(argument: instance.workload)
             throw CommandError(
@@ -97,8 +99,8 @@ struct Reload: Command {
             )
         }
         let compiled = try ConfigurationSource.compile(path, domain.trustDomain)
-        // A file that is named here must be the workload's own. The one that it was started with is, even
-        // where --name gave the workload another name than the file does.
+        // A file given with `--config` must name this workload. The file that the workload was started with needn't, because
+        // `--name` may have renamed the workload.
         guard file == nil || compiled.configuration.workload.description == instance.workload else {
             throw CommandError(
                 "\(path) is the configuration of \(compiled.configuration.workload), not of \(instance.workload)",
@@ -139,9 +141,9 @@ struct Reload: Command {
 }
 
 extension CompiledConfiguration {
-    /// This configuration, with the running one's values for those keys that only a new start can change
-    /// and that the file doesn't name. Of the keys that permit something nothing is kept, so that a line taken out of
-    /// the file takes the permission away; what flags permit is put over it again (`LaunchFlags`).
+    /// Returns this configuration, with the running values of the keys that need a restart to change and that the file omits.
+    /// Keys that grant permissions are never carried over, so removing a line from the file revokes the permission. Permissions
+    /// granted by flags are added again afterwards (see `LaunchFlags`).
     func onto(_ running: WorkloadConfiguration?) -> WorkloadConfiguration {
         guard let running else { return configuration }
         var merged = configuration

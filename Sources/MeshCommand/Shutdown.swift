@@ -22,7 +22,7 @@ struct Shutdown: Command {
         for (instance, result) in zip(instances, results) {
             switch result {
             case .success(let answer) where answer.isOK: outcomes.add(instance, "is ending")
-            // The instance ended before it could answer, which was the goal.
+            // Treat an instance that exited before it could answer as a success.
             case .failure(.gone): outcomes.add(instance, "has ended")
             case .success(let answer):
                 outcomes.fail(

@@ -73,7 +73,7 @@ struct Status: Command {
                 + fold.note(on: instances.count - shown.count), exitCode: exitCode)
     }
 
-    /// Nil where the answer is this host's.
+    /// Returns the status from other hosts, or nil if this host should answer instead.
     private func elsewhere(_ paths: MeshPaths, _ guests: [GuestInstance]) throws -> CommandOutput? {
         guard hosts.host != nil || workload.map({ (try? Instance.named($0, in: paths)) == nil }) == true
         else { return nil }
@@ -97,7 +97,7 @@ struct Status: Command {
 }
 
 extension CompletionKind {
-    /// The workloads that run in the caller's own mesh.
+    /// Completes the names of the workloads running in the current user's mesh.
     static var workloads: CompletionKind {
         .custom { _, _, _ in
             let directory = MeshPaths.current().instancesDirectory

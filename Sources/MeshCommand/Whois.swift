@@ -24,7 +24,7 @@ struct Whois: Command {
 
     @OptionGroup var options: ReportOptions
 
-    /// Programs log addresses with their ports.
+    /// The argument without a port, because programs usually log addresses with their ports.
     private var subject: String { NetworkLiteral.isAddress(given) ? given : Whois.host(given) ?? given }
 
     func answer() throws -> CommandOutput {
@@ -101,7 +101,7 @@ struct Whois: Command {
         return found
     }
 
-    /// The address of one instance is the same for all sidecars, and follows from its order.
+    /// Looks up a per-instance address, which is the same for all sidecars and is derived from the instance's deployment order.
     private func instancesOfOrders(at address: IPAddress, _ instances: [Instance]) -> [Finding] {
         guard let number = instances.lazy.compactMap({ $0.meshAddress(address) }).first else { return [] }
         return (AddressBook(options.directories.paths)?.holders(at: number) ?? []).compactMap { holder in
@@ -128,7 +128,7 @@ struct Whois: Command {
         }
     }
 
-    /// The records of ended flows: the last line from each end.
+    /// Finds the matching closed flows in the records, using the last line from each end.
     private func endedFlows() -> [Finding] {
         let wanted = Array("\"flow_id\":\"\(subject.lowercased())".utf8)
         var last: [String: Finding] = [:]
@@ -150,7 +150,7 @@ struct Whois: Command {
 
     private static let flowsMaximum = 32
 
-    /// The address of `address:port` or `[address]:port`.
+    /// Returns the address part of `address:port` or `[address]:port`.
     private static func host(_ text: String?) -> String? {
         guard let text, let colon = text.lastIndex(of: ":") else { return text }
         return text[..<colon].filter { $0 != "[" && $0 != "]" }

@@ -92,7 +92,7 @@ extension PolicyLock {
 }
 
 extension Instance {
-    /// The policy head that its sidecar decides by; nil where it doesn't say.
+    /// The version (epoch and hash) of the policy that the instance's sidecar enforces, or nil if it reports none.
     var policyHead: PolicyHead? {
         let head = report["policy_head"]
         guard let epoch = head["epoch"].integer.flatMap({ UInt64(exactly: $0) }),

@@ -1,4 +1,4 @@
-// The certificates known to this host's sidecars, which show whom a policy's labels, versions and digests match.
+// The certificates known to this host's sidecars, used to evaluate a policy's conditions on labels, versions and digests.
 
 import HostClient
 import HostSupport
@@ -39,15 +39,15 @@ struct PolicySubjects {
         }
     }
 
-    /// Nil where the instance hasn't told.
+    /// Returns the policy subject from an instance's certificate, or nil if the instance didn't report one.
     func subject(ofInstance id: String) -> PolicySubject? { byInstance[id] }
 
-    /// The workloads of that name, as their certificates say; by name alone where none is known.
+    /// Returns the policy subjects from a workload's known certificates, or a subject with only its name if none is known.
     func subjects(of workload: WorkloadName) -> [PolicySubject] {
         byWorkload[workload] ?? [PolicySubject(workload)]
     }
 
-    /// The subject at one end of a flow record; nil for an end outside the mesh.
+    /// Returns the policy subject for one end of a flow record, or nil for an end outside the mesh.
     func subject(of end: JSON) -> PolicySubject? {
         guard let text = end["identity"].text,
             let workload = (try? SPIFFEIdentity(parsing: text))?.workload

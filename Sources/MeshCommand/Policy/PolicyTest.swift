@@ -54,7 +54,7 @@ struct PolicyTest: Command {
         let policy = changes.compiled
         var denied: PolicyVerdict?
         var allowed: PolicyVerdict?
-        // Test every pair of instances: a flow may meet the one that is denied.
+        // Test every pair of instances, because a flow may be routed to an instance for which it is denied.
         for own in changes.subjects.subjects(of: caller) {
             for other in changes.subjects.subjects(of: callee) {
                 let question = PolicyQuestion.flow(

@@ -1,4 +1,4 @@
-// From a `PolicyDocument` to a policy file that compiles to it again.
+// Formats a `PolicyDocument` as a policy file that compiles back to the same document.
 
 import Applications
 import ConfigFiles
@@ -102,6 +102,6 @@ enum PolicyText {
         text.isEmpty ? "" : ", reason: \(YAMLText.scalar(text))"
     }
 
-    /// In quotes: another reader of YAML would take it for a time of its own.
+    /// Formats a time in quotes, so that other YAML parsers don't convert it to their own timestamp type.
     static func time(_ time: WallTime) -> String { "\"\(WallTime.rfc3339(seconds: Int(time.seconds)))\"" }
 }

@@ -4,10 +4,10 @@ import Identity
 import SidecarProtocol
 import Workloads
 
-/// An ability of hosts and sidecars that request rules depend on.
+/// A capability that hosts and sidecars need in order to enforce the policy's HTTP request rules.
 enum RequestRuleFeature {
     case policyRules
-    /// The origin of a flow and the wide syntax of rules, which were released together.
+    /// Knowing a flow's origin, and the extended rule syntax (wildcard segments and extension methods), which were released together.
     case origins
 
     /// Names the other hosts that lack the feature.

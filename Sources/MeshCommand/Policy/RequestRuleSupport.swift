@@ -5,11 +5,11 @@ import Primitives
 import SidecarProtocol
 import Workloads
 
-/// Earlier releases skip the policy's request rules, or can't read some of them.
+/// Detects hosts and sidecars on earlier releases, which ignore the policy's request rules or can't parse some of them.
 enum RequestRuleSupport {
     static let fix: String = "run mesh upgrade, or remove the rules with requests"
 
-    /// Names the hosts and local sidecars that would ignore these rules; nil if there are none.
+    /// Returns a message that names the hosts and local sidecars that would ignore these rules, or nil if there are none.
     static func problem(with rules: [PolicyRule], _ paths: MeshPaths, instances: [Instance]? = nil)
         throws(CommandError) -> String?
     {
@@ -27,7 +27,8 @@ enum RequestRuleSupport {
         return names.isEmpty ? nil : "earlier releases \(lack): \(names.joined(separator: ", "))"
     }
 
-    /// The build fbf1f80b lets a rule for the gateway or for the sites lift the request rules for outside clients.
+    /// Returns whether the rules restrict outside clients' requests and also allow flows from the gateway or the sites. In the
+    /// build of commit fbf1f80b, such a flow rule overrides the request rules.
     private static func restrictsOutsideBehindEntrance(_ rules: [PolicyRule]) -> Bool {
         func allows(_ kind: PolicyRule.Kind, from caller: WorkloadName) -> Bool {
             rules.contains { rule in

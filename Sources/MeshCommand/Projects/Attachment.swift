@@ -1,4 +1,5 @@
-// The second half of `up` without `-d`: follows the services' output until they end, one of them aborts the rest, or Ctrl-C.
+// Implements the attached phase of `up` without `-d`: follows the services' output until they all exit, one exit aborts the rest,
+// or the user presses Ctrl-C.
 
 import Applications
 import ArgumentParser
@@ -14,18 +15,18 @@ import SystemIO
 import Workloads
 
 struct Attachment {
-    /// The time that the last lines get after the services have stopped.
+    /// The time allowed for the last log lines to arrive after the services have stopped.
     private static let drainMilliseconds: Int = 3_000
 
     private let request: ProjectRequest
     private let files: AppliedFiles
-    /// The workloads that the command stops.
+    /// The workloads that this command stops on Ctrl-C or on an abort.
     private let watched: [AppliedWorkload]
     private let shown: [WorkloadName]
     private let begin: Int = MonotonicTime.awakeMilliseconds()
     private let startTime: WallTime = .current()
 
-    /// Checks the services that the options name, so call it before anything changes.
+    /// Validates the services that the options name, so create this value before making any change.
     init(_ request: ProjectRequest, _ files: AppliedFiles) throws(CommandError) {
         func names(_ option: RequestOption) throws(CommandError) -> Set<WorkloadName> {
             request.has(option)
@@ -69,7 +70,7 @@ struct Attachment {
             throw ExitCode(SSHHost.exitCode(of: status))
         }
         for case let process? in [logs, waiter] { ChildProcess.killAndReap(process) }
-        // A second Ctrl-C ends this command, and leaves the remaining services running.
+        // Restore the default signal handling, so that a second Ctrl-C exits this command and leaves the remaining services running.
         var received = mesh_signal()
         while mesh_read_signal(signals, &received) == 0 {}
         ChildProcess.resetSignals()
@@ -78,7 +79,7 @@ struct Attachment {
     }
 
     private func followLogs() throws -> pid_t {
-        // Another machine's clock may differ, so that machine gets a duration, with a margin for the login.
+        // Pass a duration instead of a time to a remote machine, whose clock may differ. The extra second allows for the login.
         let since: String =
             try SSHHost.named() == nil
             ? startTime.rfc3339 : "\((MonotonicTime.awakeMilliseconds() - begin) / 1_000 + 1)s"
@@ -91,7 +92,8 @@ struct Attachment {
             [try ProgramSearch.installed(), "logs", "--follow", "--since", since] + form
                 + request.directories.arguments
                 + shown.map(\.description),
-            // With the terminal as its input, ssh would take Ctrl-C to the other machine, past this process.
+            // Redirect standard input, because with the terminal as its input ssh would forward Ctrl-C to the remote machine
+            // instead of this process.
             descriptors: [.null(STDIN_FILENO)])
         logs.unblocksSignals = true
         guard let process = logs.spawn() else {
@@ -100,7 +102,7 @@ struct Attachment {
         return process
     }
 
-    /// - Returns: a process that stops the services after the first exit, and then ends with the command's exit code.
+    /// Forks a process that stops the services after the first one exits, and then exits with the command's exit code.
     private func startWaiter() throws -> pid_t {
         guard let outline = files.compose.map(ProjectOutline.init) else {
             throw CommandError(
@@ -125,7 +127,7 @@ struct Attachment {
             try executor.run(.change(.stop, WorkloadSelection(names), request.lifecycle))
             return try request.inDialect(executor.answer(json: false)).say()
         }
-        // A host of 0.3.0 knows these words too.
+        // Use a plain `mesh stop` command line, which a host on release 0.3.0 also understands.
         let words: [String] =
             ["stop"] + request.values(.timeout).flatMap { ["--timeout", $0] } + request.directories.arguments
             + names.map(\.description)

@@ -1,7 +1,7 @@
 import ArgumentParser
 import HostSupport
 
-/// A command that reads a project's files. Its arguments only fill a request, which can also travel by ssh.
+/// A command that reads a project's files. Its arguments only populate a `ProjectRequest`, which can also be sent over ssh.
 protocol ProjectCommand: Command {
     var request: ProjectRequest { get }
 }
@@ -14,8 +14,8 @@ extension ProjectCommand {
     func run() throws { try request.perform() }
 }
 
-/// A command that gets docker compose's meaning from some of its options.
+/// A command that behaves like its docker compose counterpart when certain options are given.
 protocol ServiceCommand: ParsableCommand {
-    /// Nil without those options.
+    /// The equivalent docker compose request, or nil if none of the compose-specific options was given.
     var serviceRequest: ProjectRequest? { get }
 }

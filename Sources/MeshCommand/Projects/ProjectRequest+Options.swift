@@ -1,4 +1,4 @@
-// Checks the options of a request, and turns them into the settings of the reader and the planner.
+// Validates a request's options, and converts them to settings for the compose reader and the planner.
 
 import Applications
 import ArgumentParser
@@ -62,9 +62,10 @@ extension ProjectRequest {
         return (String(parts[0]), Int(count))
     }
 
-    // MARK: Values of this machine
+    // MARK: Resolving local values
 
-    /// Reads the variables, files and relative paths that the options name, since another host may run the request.
+    /// Returns the request with the variables, files and relative paths in its options resolved on this machine, because another
+    /// host may run it.
     func withLocalValues() throws -> ProjectRequest {
         var request: ProjectRequest = self
         let own: [String: String] = ProcessEnvironment.environment()
@@ -91,7 +92,8 @@ extension ProjectRequest {
         return request
     }
 
-    /// The server keeps its own copy of a writable bind, so the run would read outdated files, and its output would stay there.
+    /// Throws for a writable relative bind mount. The remote host keeps its own copy of it, so the run would read outdated files,
+    /// and its output would stay there.
     private static func refuseWritableBind(_ text: String) throws {
         let options: [Substring] = text.split(separator: ":").dropFirst(2).flatMap {
             $0.split(separator: ",")
@@ -117,9 +119,9 @@ extension ProjectRequest {
         }
     }
 
-    // MARK: For the reader and the planner
+    // MARK: Settings for the compose reader and the planner
 
-    /// The selection with the keys that options replace.
+    /// The project selection, plus the compose keys that command-line options override.
     var fullSelection: ComposeSelection {
         var full: ComposeSelection = selection
         full.overrides.namedServices = services
@@ -141,7 +143,7 @@ extension ProjectRequest {
         return full
     }
 
-    /// Whether options of `run` need a compose file that has the service.
+    /// Whether `run` has options that modify the service, and therefore needs a compose file that defines it.
     var changesService: Bool {
         [.env, .volume, .capDrop, .user, .workdir, .entrypoint, .deps].contains(where: has)
     }

@@ -1,4 +1,4 @@
-// A command about a project, as it was typed and before any file is read.
+// A command on a project, as parsed from the command line and before any file is read.
 
 import Deployments
 import Glibc
@@ -10,12 +10,12 @@ import Workloads
 struct ProjectRequest {
     enum Verb: String, CaseIterable {
         case plan, apply, down, start, pull, build, run
-        // These are for a `ServiceRequest`, which also takes `down` and `start`.
+        // The remaining subcommands are run as a `ServiceRequest`, which also accepts `down` and `start`.
         case stop, restart, rm, kill, wait, ps, top, images, port, volumes, ls
     }
 
     let verb: Verb
-    /// A flag has no values.
+    /// The values of each option that was given. A flag has an empty array.
     var options: [RequestOption: [String]] = [:]
     var files: [String] = []
     @Boxed var selection = ComposeSelection()
@@ -24,7 +24,7 @@ struct ProjectRequest {
     /// The program and arguments of `mesh run`.
     var command: [String] = []
     var givenTrustDomain: String?
-    /// The option `--on`, or `--host` of `mesh run`.
+    /// The target host, from `--on`, or from `--host` of `mesh run`.
     var host: String?
     var invitations: Int = 0
     var dockerCommand: String = "docker"
@@ -32,9 +32,9 @@ struct ProjectRequest {
     var paths: MeshPaths { directories.paths }
     var isJSON: Bool { has(.json) }
     var trustDomain: String? { givenTrustDomain ?? TrustFiles.ownDomain(.current()) }
-    /// Whether sent files take their lasting place.
+    /// Whether files sent to a remote host are installed in the project's permanent directory there.
     var installsFiles: Bool { verb == .apply && !has(.diff) || verb == .run }
-    /// Whether the command needs secrets, and the contexts of builds.
+    /// Whether the command needs the project's secrets and build contexts.
     var needsSecrets: Bool { verb == .apply || verb == .run || verb == .build }
 
     func has(_ option: RequestOption) -> Bool { options[option] != nil }
@@ -52,7 +52,7 @@ struct ProjectRequest {
         for (option, texts) in values { options[option] = texts.isEmpty ? nil : texts }
     }
 
-    /// Removes the options that choose the project, and returns them.
+    /// Removes the options that select the project, and returns them as a `ComposeSelection`.
     mutating func takeSelection() throws(CommandError) -> ComposeSelection {
         guard !values(.file).contains("-") else {
             throw CommandError(
@@ -67,7 +67,7 @@ struct ProjectRequest {
         return chosen
     }
 
-    /// Reads the project without running the commands of its secrets.
+    /// Reads the compose project without running the commands that produce its secrets.
     func readCompose() throws -> AppliedCompose {
         let files = try AppliedFiles(
             [], trustDomain: nil, selection: fullSelection, directories: paths, isForOtherHost: true)
@@ -80,7 +80,7 @@ struct ProjectRequest {
 
     /// Runs the request on this host, or on the one that `MESH_HOST` names.
     ///
-    /// - Parameter words: the command's arguments, which a host of 0.3.0 needs.
+    /// - Parameter words: the original command-line arguments, which a remote host on release 0.3.0 needs.
     func perform(words: [String] = []) throws {
         let request: ProjectRequest = try withLocalValues()
         if has(.noInput) { ProjectRequest.closeInput() }
@@ -99,14 +99,17 @@ struct ProjectRequest {
 
     static func closeInput() { dup2(open("/dev/null", O_RDONLY | O_CLOEXEC), STDIN_FILENO) }
 
-    /// docker compose reports its progress on standard error, and scripts may read its standard output.
+    /// For `mesh compose`, moves the output to standard error and limits the exit code to 1. docker compose reports its progress
+    /// there, and scripts may parse its standard output.
     func inDialect(_ answer: CommandOutput) -> CommandOutput {
         guard has(.compose) else { return answer }
         return CommandOutput(
             text: "", exitCode: min(answer.exitCode, 1), warning: answer.warning + answer.text)
     }
 
-    /// - Parameter receiver: set if another machine has sent the files.
+    /// Runs the request on this host, and returns its output.
+    ///
+    /// - Parameter receiver: the receiver of the files, if another machine has sent them.
     func answer(from receiver: ProjectReceiver? = nil) throws -> CommandOutput {
         switch verb {
         case .plan: return try PlanReport.answer(try RequestedProject(self, receiver))
@@ -115,7 +118,7 @@ struct ProjectRequest {
             if verb == .start { try receiver?.installEdits(paths) }
             return inDialect(try ServiceChange(try RequestedProject(self, receiver)).answer())
         case .restart where receiver != nil:
-            // A `ServiceRequest` follows with the restart itself.
+            // Only install the edited files, because the restart itself follows as a separate `ServiceRequest`.
             try receiver?.installEdits(paths)
             return CommandOutput(text: "")
         case .run: return CommandOutput(text: try RunPreparation(self, receiver).prepare().save() + "\n")
@@ -126,7 +129,7 @@ struct ProjectRequest {
         }
     }
 
-    /// With whole paths, and with the files that are found if none is named.
+    /// Returns the command's files as absolute paths, including the default files that are found if none was specified.
     func namedFiles(of compose: AppliedCompose?) throws(CommandError) -> SentProject.Named {
         func whole(_ paths: [String]) -> [String] {
             paths.map(UnitSearch.path).map { compose?.sentPath($0) ?? FilePath.resolved($0) }
@@ -146,7 +149,7 @@ extension ProjectRequest {
         set([.json: options.json])
     }
 
-    /// The names of the files are left out, since they travel with the project.
+    /// Encodes the request for a remote host. File names are omitted, because they are sent with the project.
     func encoded() -> [UInt8] {
         func optional(_ text: String?) -> CBOR { text.map(CBOR.text) ?? .null }
         let rows: [CBOR] = RequestOption.allCases.filter(has).map { .texts([$0.rawValue] + values($0)) }
@@ -160,7 +163,7 @@ extension ProjectRequest {
         ]).encoded()
     }
 
-    /// Refuses a verb or a flag of a later release, since ignoring it would give another result.
+    /// Decodes a request. Throws for a subcommand or option of a later release, because ignoring it would change the result.
     init(canonical bytes: [UInt8]) throws(CBORError) {
         let fields = try CBORFields(array: CBOR(canonical: bytes), of: "request", atLeast: 12)
         self.init(verb: try fields.choice(0))
@@ -170,7 +173,7 @@ extension ProjectRequest {
         }
         (services, command) = try (fields.texts(2), fields.texts(3))
         selection = ComposeSelection(profile: try fields.texts(4), projectName: fields[5]?.asText)
-        // The receiver changes to the project's directory.
+        // Use the current directory, because the receiver changes to the project's directory.
         if fields.isTrue(12) { selection.projectDirectory = "." }
         directories = MeshDirectories(runtimeDirectory: fields[6]?.asText, stateDirectory: fields[7]?.asText)
         (givenTrustDomain, host) = (fields[8]?.asText, fields[9]?.asText)

@@ -1,13 +1,14 @@
-// The options of a `ProjectRequest`. The plain verbs and `mesh compose` spell them in their own grammars, and share the help.
+// The options of a `ProjectRequest`. mesh's top-level commands and `mesh compose` each have their own syntax for them, but share
+// the help texts.
 
 import ArgumentParser
 
 enum RequestOption: String, CaseIterable {
-    // Flags.
+    // Options without a value.
     case json, diff, pull, build, wait, local, volumes, replace, detach, deps, timestamps, force, stop, all,
         quiet
     case services, networks, profiles, images, follow, archive, short, interactive, tty
-    /// docker compose's defaults and exit codes.
+    /// Selects docker compose's defaults and exit codes.
     case compose
     case removeOrphans = "remove-orphans"
     case fromDocker = "from-docker"
@@ -39,7 +40,7 @@ enum RequestOption: String, CaseIterable {
     case file, profile, scale, timeout, attach, rmi, signal, env, user, workdir, volume, entrypoint, index,
         status
     case filter, format, tail, since, until, output, policy, ssh, `protocol`
-    /// The variables for the key `proxies` of docker's config file.
+    /// The proxy variables from the `proxies` key of docker's config file.
     case proxy
     case projectName = "project-name"
     case projectDirectory = "project-directory"
@@ -56,7 +57,7 @@ enum RequestOption: String, CaseIterable {
         return ArgumentHelp(text, valueName: valueName)
     }
 
-    /// The help, and the name of the value.
+    /// Each option's help text, and the placeholder name of its value.
     private static let texts: [RequestOption: (String, String?)] = [
         .diff: ("Show the changes without making them.", nil),
         .file: ("Compose file; later files override earlier ones.", "file"),

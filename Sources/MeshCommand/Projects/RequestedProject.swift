@@ -1,4 +1,4 @@
-// The files of a request as they are read, here or after they came by ssh.
+// The parsed files of a `ProjectRequest`, which are either local or were received over ssh.
 
 import Applications
 import Deployments
@@ -30,13 +30,13 @@ final class RequestedProject {
             runsCommands: request.verb == .apply || request.has(.deps))
     }
 
-    /// Moves the sent files into their place, and reads them again from there.
+    /// Moves the received files to their permanent directory, and reads them again from there.
     func install() throws {
         try receiver?.install()
         (files, generated) = (try RequestedProject.read(request, receiver), nil)
     }
 
-    /// The workloads for the planner, with the paths that they have once their files are installed.
+    /// Returns the planner's input for these workloads, with the paths that their files will have once they are installed.
     func project(of workloads: [AppliedWorkload]) -> Project {
         var project = Project(workloads.map { received?.installed($0) ?? $0 })
         (project.isStaged, project.isReceived) = (received?.isStaged == true, received != nil)

@@ -3,7 +3,7 @@ import Glibc
 import Inspection
 import Workloads
 
-/// Which records files a command reads.
+/// The command-line options that select which flow record files a command reads.
 struct RecordsOptions: ParsableArguments {
     @Option(
         name: .customLong("records"),
@@ -15,7 +15,7 @@ struct RecordsOptions: ParsableArguments {
         completion: .directory)
     var directories: [String] = []
 
-    /// All of the mesh's, and those that are named, each file once.
+    /// Returns mesh's own record files and those in the specified directories, without duplicates.
     func files(_ paths: MeshPaths) -> [StoredRecords] {
         StoredRecords.all(in: paths, and: directories)
     }

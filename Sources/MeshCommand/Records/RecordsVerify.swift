@@ -59,7 +59,7 @@ struct RecordsVerify: Command {
         return CommandOutput(text: options.json ? "\(json)\n" : text, exitCode: isIntact ? 0 : 1)
     }
 
-    /// The trust domain's own, where there is one, and those that are named.
+    /// Returns the trust domain's own trust bundle, if there is one, and those given with `--bundle`.
     private func bundles() throws(CommandError) -> [TrustBundle] {
         let own = options.directories.paths.trustBundleFile
         let paths = (FileStatus(own) == nil ? [] : [own]) + bundleFiles
@@ -90,8 +90,8 @@ struct RecordsVerify: Command {
     }
 }
 
-/// How many lines running sidecars say that they have written. Asked before the files are read, which
-/// then have at least as many.
+/// The number of record lines that each running sidecar reports having written. Query this before reading the files, so that they
+/// contain at least that many lines.
 struct LinesWritten {
     private var counts: [String: Int] = [:]
     private var running: Set<String> = []
@@ -116,20 +116,20 @@ struct LinesWritten {
     func runs(_ series: RecordSeries) -> Bool { running.contains(String(series.instance.prefix(16))) }
 }
 
-/// The result of verifying a series.
+/// The result of verifying a series of rotated flow record files.
 struct SeriesVerdict {
     private let series: RecordSeries
     private let chain: RecordChain
     private let signatures: RecordSignatures
     private let missingAtEnd: Int
-    /// The removals of other instances' records by this series' sidecar.
+    /// Notes about records of other instances that this series' sidecar deleted.
     private let removals: [String]
-    /// The end should be signed, and isn't.
+    /// Whether the series must end with a closing signature, but doesn't.
     private let lacksEnd: Bool
 
     /// - Parameters:
-    ///   - written: lines that the sidecar says it wrote, where it runs.
-    ///   - mustEnd: whether an end without its signature is a finding.
+    ///   - written: the number of lines that the sidecar reports having written, if it is running.
+    ///   - mustEnd: whether a missing closing signature is a failure.
     init(
         _ open: OpenSeries, written: Int?, bundles: [TrustBundle], mustEnd: Bool
     ) throws(CommandError) {
@@ -156,7 +156,7 @@ struct SeriesVerdict {
             }
         }
         self.chain = chain
-        // Files that were dropped held some of them.
+        // Don't compare line counts if the oldest files may have been deleted, because they held some of the lines.
         missingAtEnd = series.mayLackBeginning ? 0 : max(0, (written ?? 0) - chain.lines)
     }
 

@@ -1,4 +1,5 @@
-// A project's commands for a host of release 0.3.0. The client makes up for that release's faults if it can, and refuses otherwise.
+// Runs project commands on a remote host with release 0.3.0. The client works around that release's defects where it can, and
+// otherwise rejects the command.
 
 import Applications
 import ConfigFiles
@@ -54,7 +55,7 @@ struct EarlierServer {
         return list["workloads"].list
     }
 
-    /// That release ends all services at once.
+    /// Stops dependent services first, because release 0.3.0 stops all services at the same time.
     private func stopDependents() throws {
         let chosen: [WorkloadSpec] = try project.files.workloads(of: request.services, withNeeds: false).map(
             \.spec)
@@ -74,7 +75,8 @@ struct EarlierServer {
         }
     }
 
-    /// That release neither waits for health on a single host, nor starts a service that has crashed.
+    /// Waits for the services on the client side, because release 0.3.0 neither waits for health on a single host, nor starts a
+    /// service that has crashed.
     private func awaitServices() throws {
         let chosen: [AppliedWorkload] = try project.files.workloads(of: request.services, withNeeds: true)
         let names = Set(chosen.map(\.spec.workload.description))
@@ -101,7 +103,7 @@ struct EarlierServer {
         }
     }
 
-    /// That release runs a service as it was last applied, which is right only if the files here say the same.
+    /// Verifies that the local files match the applied version, because release 0.3.0 runs a service as it was last applied.
     ///
     /// - Returns: the workload to run.
     func unchangedWorkload() throws -> WorkloadName {

@@ -1,4 +1,4 @@
-// Asks the machine that `MESH_HOST` names for the facts that a command needs before it can be sent there.
+// Queries the machine that `MESH_HOST` names for the facts that a command needs before it can be sent there.
 
 import ArgumentParser
 import Deployments
@@ -14,21 +14,21 @@ enum HostInquiry {
         case dockerNames = "docker-names"
     }
 
-    /// The hidden subcommand that answers.
+    /// The hidden subcommand that answers these queries on the remote machine.
     static let subcommand: String = "receive-inquiry"
 
     // Only the main thread uses these values.
     nonisolated(unsafe) private static var directories = MeshDirectories()
     nonisolated(unsafe) private static var knownProjects: [KnownProject]??
 
-    /// Makes the readers of compose files identify their project among those of the other machine, if there is one.
+    /// If `MESH_HOST` is set, makes the compose readers identify their project among the projects of that machine.
     static func useForProjects(in given: MeshDirectories = MeshDirectories()) throws(CommandError) {
         guard let host = try SSHHost.named() else { return }
         if given.arguments != directories.arguments { (directories, knownProjects) = (given, nil) }
         KnownProjects.ofOtherMachine = { try projects(of: host) }
     }
 
-    /// Nil if the host has an earlier release.
+    /// Returns the remote host's projects, or nil if the host has an earlier release.
     static func projects(of host: SSHHost) throws -> [KnownProject]? {
         if let knownProjects { return knownProjects }
         let found: [KnownProject]? = try ask(.projects, of: host).map { bytes in
@@ -38,7 +38,7 @@ enum HostInquiry {
         return found
     }
 
-    /// Nil if the host has an earlier release.
+    /// Returns the docker-style names of the remote host's containers and volumes, or nil if the host has an earlier release.
     static func dockerNames(of host: SSHHost) throws -> DockerNames? {
         try ask(.dockerNames, of: host).flatMap { JSON(parsing: $0) }.map(DockerNames.init)
     }

@@ -1,4 +1,4 @@
-// Runs a project's command on the host to which `MESH_HOST` has sent the files.
+// Runs a project command on the remote host, with the files that a client has sent through `MESH_HOST`.
 
 import ArgumentParser
 import Deployments
@@ -7,9 +7,9 @@ import HostSupport
 enum ReceivedCommand {
     /// The hidden subcommand that reads a `ProjectRequest`, and then the project.
     static let subcommand: String = "receive-intent"
-    /// Clients of 0.3.0 use this one, and send the command's arguments with the project.
+    /// The hidden subcommand used by clients of release 0.3.0, which send the command's arguments with the project.
     static let earlierSubcommand: String = "receive-project"
-    /// With this option the subcommand only exits with 0, which tells the client that this host knows it.
+    /// An option that makes a hidden subcommand simply exit with 0, so that a client can test whether this host supports it.
     static let probeOption: String = "--probe"
 
     private static var unreadable: CommandError {
@@ -18,7 +18,7 @@ enum ReceivedCommand {
             fix: "try again, or see mesh upgrade", exitCode: 64)
     }
 
-    /// - Returns: false if the words name no such subcommand.
+    /// Runs the hidden subcommand that `words` names. Returns false if they name none.
     static func runIfNamed(_ words: [String]) throws -> Bool {
         switch words {
         case [subcommand, probeOption], [ServiceRequest.subcommand, probeOption],
@@ -66,7 +66,7 @@ enum ReceivedCommand {
             named.files, named.composeFiles, named.envFiles
         )
         let notes: String = try receiver.enter(request.paths).map { Table.visible($0) + "\n" }.joined()
-        // The command may have read the files beside their place.
+        // Keep the staging paths, so that they can be replaced by the permanent paths in the command's messages.
         let staged: ReceivedProject = receiver.received
         var answer: CommandOutput
         do { answer = try request.answer(from: receiver) } catch let failure as CommandError {

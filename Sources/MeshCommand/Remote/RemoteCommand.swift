@@ -1,4 +1,4 @@
-// `MESH_HOST=ssh://USER@MACHINE`: the command runs on that machine, and its files, ports and terminal are here.
+// Runs a command on the machine given by `MESH_HOST=ssh://USER@MACHINE`, using this machine's files, ports and terminal.
 
 import Applications
 import ArgumentParser
@@ -13,7 +13,7 @@ import SystemIO
 import Workloads
 
 struct RemoteCommand {
-    /// Set for a command that is to end with its ssh connection.
+    /// The environment variable that tells a remote command to exit when its ssh connection closes.
     private static let tiedVariable = "MESH_ENDS_WITH_SSH"
 
     /// Whether another machine has sent this command. `endWithConnection` clears the variable.
@@ -22,7 +22,8 @@ struct RemoteCommand {
     let host: SSHHost
     let words: [String]
 
-    /// Returns only for commands that run here, and call others for their work.
+    /// Runs the command remotely, and exits. Returns only for commands that must run locally, and that invoke other commands for
+    /// their remote work.
     func run(_ command: any ParsableCommand) throws {
         try RemoteCommand.refuseBinaryArguments()
         if let restart = command as? Restart, let project = try ProjectNames(.current()),
@@ -51,7 +52,7 @@ struct RemoteCommand {
                 try words.prefix(1) + words.dropFirst().flatMap(RemoteCommand.workloads),
                 options: streams(readsInput: false))
         default:
-            // ArgumentParser has a command of its own for help.
+            // Run commands that aren't mesh's locally, such as ArgumentParser's built-in help command.
             guard CommandList.all().contains(where: { $0.command == type(of: command) }) else { return }
             try execute(
                 words,
@@ -61,7 +62,7 @@ struct RemoteCommand {
         }
     }
 
-    /// A byte that isn't UTF-8 would arrive as another character.
+    /// Throws if an argument isn't valid UTF-8, because it would be altered on its way to the remote machine.
     private static func refuseBinaryArguments() throws(CommandError) {
         for index in 1..<Int(CommandLine.argc) {
             guard let word = CommandLine.unsafeArgv[index], String(validatingCString: word) == nil else {
@@ -78,7 +79,8 @@ struct RemoteCommand {
         let variables: [String] = (exec.env + [FileTransfer.variableName]).compactMap { name in
             own[name].map { "\(name)=\($0)" }
         }
-        // Earlier releases don't know -T, and have no terminal without it either.
+        // Strip `-T` and the terminal options it cancels, because earlier releases don't know `-T`, and allocate no terminal by
+        // default.
         let options: [String] = words.dropLast(exec.command.count + 1).compactMap { word in
             guard exec.noTerminal else { return word }
             if ["--no-tty", "--no-TTY", "--tty"].contains(word) { return nil }
@@ -100,7 +102,8 @@ struct RemoteCommand {
         exit(code)
     }
 
-    /// A terminal has one stream for output and errors, so the other side gets one only where all three are this one's.
+    /// Returns ssh's terminal and input options. A terminal merges output and errors, so the remote side gets one only if all
+    /// three local streams are terminals.
     private func streams(readsInput: Bool) -> [String] {
         [STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO].allSatisfy { isatty($0) == 1 }
             && tcgetpgrp(STDIN_FILENO) == getpgrp()
@@ -121,20 +124,20 @@ struct RemoteCommand {
     }
 
     private func sshWords(_ words: [String], variables: [String], options: [String]) -> [String] {
-        // ssh would end each session at a terminal with a line of its own.
+        // Lower ssh's log level, because it would otherwise print a message at the end of each terminal session.
         let quiet: [String] = options.contains { $0.hasPrefix("-t") } ? ["-o", "LogLevel=ERROR"] : []
         return host.words(
             ofMesh: words, variables: variables + RemoteCommand.variables(endingWithConnection: true),
             marksOutput: options.contains("-T"), options: options + quiet)
     }
 
-    /// The variables that tell the other `mesh` how to end.
+    /// Returns the environment variables that tell the remote `mesh` when to exit, and which exit codes to use.
     static func variables(endingWithConnection: Bool) -> [String] {
         (endingWithConnection ? ["\(tiedVariable)=1"] : [])
             + (ExitCodes.followCompose ? ["\(ExitCodes.composeVariable)=1"] : [])
     }
 
-    /// The names of the workloads in a file here; any other word as it is.
+    /// Returns the names of the workloads that `word` defines if it is a local file, and otherwise `word` itself.
     private static func workloads(in word: String) throws -> [String] {
         guard FileStatus(word)?.isDirectory == false,
             word.contains(where: "./".contains) || word == "Procfile"
@@ -145,7 +148,7 @@ struct RemoteCommand {
             \.spec.workload.description)
     }
 
-    // MARK: Ports
+    // MARK: Port forwarding
 
     private static func tunnel(_ place: String, to port: UInt16) -> [String] {
         ["-T", "-n", "-o", "ExitOnForwardFailure=yes", "-L", "\(place):127.0.0.1:\(port)"]
@@ -167,7 +170,7 @@ struct RemoteCommand {
         let opened: [OpenedPort] = try forward.ports.map {
             try OpenedPort(ForwardedPort(parsing: $0, namespace: "default"))
         }
-        // Below the ports that the kernel gives out.
+        // Choose remote ports below the kernel's ephemeral port range.
         let first = UInt16.random(in: 20_000..<32_000)
         for (index, (text, port)) in zip(forward.ports, opened).enumerated() {
             close(port.listener)
@@ -212,9 +215,10 @@ struct RemoteCommand {
             [PreparedRun.subcommand, String(decoding: output.dropLast(), as: UTF8.self)], options: options)
     }
 
-    // MARK: On the other machine
+    // MARK: Remote side
 
-    /// Without a terminal sshd sends no signal when its connection ends, and a command that writes nothing would stay.
+    /// Arranges for this process to get SIGHUP when its ssh connection closes. Without a terminal, sshd sends no signal, so a
+    /// command that writes nothing would keep running.
     static func endWithConnection() {
         guard isReceived else { return }
         unsetenv(tiedVariable)

@@ -17,13 +17,14 @@ struct RemoteProject {
     @Boxed private(set) var files: AppliedFiles
     let sender: ProjectSender
 
-    /// - Parameter words: the command's arguments, which only a host of 0.3.0 gets.
+    /// - Parameter words: the original command-line arguments, which are sent only to a host on release 0.3.0.
     init(_ request: ProjectRequest, to host: SSHHost, words: [String]) throws {
         (self.host, self.request) = (host, request)
         let files = try AppliedFiles(
             request.files, trustDomain: nil, selection: request.fullSelection, isForOtherHost: true)
         self.files = files
-        // A refused service's files wouldn't be sent, and a host of 0.3.0 would delete them before it refused too.
+        // Reject unsupported services before sending. Their files wouldn't be sent, and a host on release 0.3.0 would delete its
+        // copies before rejecting them too.
         if request.installsFiles { try files.compose?.refuse(isForOtherHost: true) }
         var sender = try ProjectSender(
             files.workloads, compose: files.compose,
@@ -34,7 +35,7 @@ struct RemoteProject {
         for note in sender.notes { Notices.send(Table.visible(note) + "\n") }
     }
 
-    /// Sends the project's read-only files before a restart, which then uses their edits as it does on one machine.
+    /// Sends the project's read-only files before a restart, so that the restart picks up local edits as it would on a single machine.
     static func sendEdits(for given: ProjectRequest, to host: SSHHost) throws {
         var request = ProjectRequest(
             verb: .restart, selection: given.selection, directories: given.directories)
@@ -51,7 +52,8 @@ struct RemoteProject {
         guard code == 0 else { throw ExitCode(ExitCodes.own(code)) }
     }
 
-    /// - Returns: the command's exit code and output; nil if the host has release 0.3.0, which has then received nothing.
+    /// Sends the request and the files, and returns the command's exit code and output. Returns nil if the host has release
+    /// 0.3.0, in which case nothing was sent.
     func send() throws -> (exitCode: Int32, output: [UInt8])? {
         var sent: Result<Void, any Error>?
         let found: (exitCode: Int32, output: [UInt8])? = try host.exchange(ReceivedCommand.subcommand) {
@@ -76,9 +78,9 @@ struct RemoteProject {
         return code
     }
 
-    /// Writes these frames and the project.
+    /// Writes `frames` and then the project to the pipe.
     ///
-    /// - Returns: nil if the other side has stopped reading, so that its own error tells the cause.
+    /// - Returns: nil if the remote side has stopped reading, so that its own error message explains the cause.
     private func write(_ frames: [[UInt8]], to pipe: Int32) -> Result<Void, any Error>? {
         var isOpen: Bool = true
         func send(_ frame: [UInt8]) throws(CommandError) {

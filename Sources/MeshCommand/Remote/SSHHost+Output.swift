@@ -1,4 +1,4 @@
-// Separates the output of a command on another machine from that of the login's scripts, which goes to standard error.
+// Separates a remote command's output from that of the login scripts, which is redirected to standard error.
 
 import CLinuxShims
 import Glibc
@@ -6,7 +6,7 @@ import HostSupport
 import SystemIO
 
 extension SSHHost {
-    /// Precedes the command's own output.
+    /// The marker that is printed directly before the remote command's own output.
     static let marker: String = "\u{1}mesh output\n"
 
     var earlierRelease: CommandError {
@@ -19,9 +19,9 @@ extension SSHHost {
         CommandError("cannot start ssh: \(errorText(errno))", fix: "check its permissions")
     }
 
-    /// Runs a hidden subcommand, and gives it the input that `write` sends to the pipe.
+    /// Runs a hidden subcommand on the remote host, with the data that `write` sends to the pipe as its input.
     ///
-    /// - Returns: the exit code and the output; nil if the host has release 0.3.0, which has then received nothing.
+    /// - Returns: the exit code and the output. Nil if the host has release 0.3.0, in which case nothing was sent.
     func exchange(_ subcommand: String, endsWithConnection: Bool = false, write: (_ pipe: Int32) -> Void)
         throws -> (exitCode: Int32, output: [UInt8])?
     {
@@ -47,7 +47,7 @@ extension SSHHost {
         return (exitCode(ofProcess: process), output)
     }
 
-    /// Lets `write` fill a pipe whose reader may end early, and closes the pipe.
+    /// Calls `write` with SIGPIPE ignored, because the pipe's reader may exit early, and then closes the pipe.
     static func fill(_ pipe: Int32, _ write: (Int32) -> Void) {
         let former: sig_t? = signal(SIGPIPE, SIG_IGN)
         write(pipe)
@@ -63,7 +63,8 @@ extension SSHHost {
         return code
     }
 
-    /// Runs `body` with a standard output that passes on only the bytes after the marker. Standard output is closed afterwards.
+    /// Runs `body` with standard output filtered, so that only the bytes after `marker` are passed on. Standard output is closed
+    /// afterwards.
     static func withoutLoginOutput(_ body: () throws -> Int32) throws -> Int32 {
         let ends: [Int32] = try pipe()
         let filter: pid_t? = ChildProcess.fork(parentDeathSignal: SIGKILL) {
@@ -85,7 +86,7 @@ extension SSHHost {
         for end in ends { close(end) }
         let code: Int32 = try body()
         close(STDOUT_FILENO)
-        // Output that couldn't be written, as on a full disk, must not look like a success.
+        // Report the filter's failure too, so that output that couldn't be written, as on a full disk, doesn't look like a success.
         let filterCode: Int32 = exitCode(of: ChildProcess.wait(for: filter))
         return code == 0 ? filterCode : code
     }
@@ -97,7 +98,8 @@ extension SSHHost {
         return ends
     }
 
-    /// - Returns: false if the output ends without the marker.
+    /// Reads up to the end of `marker`, and copies the preceding bytes to standard error. Returns false if the output ends
+    /// without the marker.
     private static func skipToMarker(_ descriptor: Int32) -> Bool {
         let marker: [UInt8] = Array(marker.utf8)
         var (skipped, byte): ([UInt8], UInt8) = ([], 0)

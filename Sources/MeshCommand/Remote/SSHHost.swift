@@ -1,4 +1,4 @@
-// Another machine, as the system's `ssh` reaches it, with the user's own config, keys and checks of host keys.
+// A remote machine, reached through the system's `ssh` with the user's own config, keys and host key checks.
 
 import Glibc
 import HostSupport
@@ -6,16 +6,16 @@ import SystemIO
 
 struct SSHHost {
     static let variable = "MESH_HOST"
-    /// The exit code of ssh's own failures.
+    /// The exit code that ssh uses for its own failures.
     static let failureCode: Int32 = 255
 
-    /// `[USER@]MACHINE`
+    /// The ssh destination, as `[USER@]MACHINE`.
     let name: String
     private let port: UInt16?
     private let program: String
     var options: [String] = []
 
-    /// Nil where `MESH_HOST` isn't set.
+    /// Returns the host that `MESH_HOST` names, or nil if the variable isn't set.
     static func named() throws(CommandError) -> SSHHost? {
         guard let text = getenv(variable).map({ String(cString: $0) }), !text.isEmpty else { return nil }
         guard text.hasPrefix("ssh://") else {
@@ -25,7 +25,7 @@ struct SSHHost {
         return try SSHHost(text)
     }
 
-    /// - Parameter text: `[ssh://][USER@]MACHINE[:PORT]`, with an IPv6 address in brackets where a port follows.
+    /// - Parameter text: `[ssh://][USER@]MACHINE[:PORT]`. An IPv6 address must be in brackets if a port follows.
     init(_ text: String) throws(CommandError) {
         var rest: Substring = text.dropFirst(text.hasPrefix("ssh://") ? "ssh://".count : 0)
         if rest.hasSuffix("/") { rest.removeLast() }
@@ -51,25 +51,25 @@ struct SSHHost {
         program = found
     }
 
-    /// The user doesn't count, since docker and mesh may have different ones.
+    /// Returns whether both refer to the same machine. The user is ignored, because docker and mesh may log in as different users.
     func isSameMachine(as other: SSHHost, comparingPorts: Bool) -> Bool {
         name.split(separator: "@").last == other.name.split(separator: "@").last
             && (!comparingPorts || port ?? 22 == other.port ?? 22)
     }
 
-    /// The words of an ssh that runs nothing there.
+    /// Returns an ssh command line for this host, without a remote command.
     func words(options further: [String]) -> [String] {
-        // Without these probes a cut connection would hang for hours.
+        // Enable keepalive probes, because a broken connection would otherwise hang for hours.
         [program, "-o", "ServerAliveInterval=10"] + (port.map { ["-p", "\($0)"] } ?? []) + options + further
             + ["--", name]
     }
 
-    /// Restores the words of `encoded`, and runs the first one as a script. It has no character that any shell treats specially
-    /// between single quotes.
+    /// A shell script that decodes arguments produced by `encoded`, and runs the first as a script. It contains no character that
+    /// any shell treats specially inside single quotes.
     private static let decoder: String =
         #"for w do w=$(printf %bx "$w"); shift; set -- "$@" "${w%x}"; done; w=$1; shift; eval "$w""#
 
-    /// The words that run a script of sh there, whichever shell the login has.
+    /// Returns the ssh command line that runs an `sh` script on the remote host, regardless of the login shell.
     func words(_ script: String, _ arguments: [String] = [], options: [String] = ["-T"]) -> [String] {
         let whole = "PATH=$PATH:$HOME/.local/bin:/usr/local/bin:/usr/sbin:/sbin; " + script
         let encoded: [String] = ([whole] + arguments).map(SSHHost.encoded)
@@ -78,7 +78,8 @@ struct SSHHost {
         ]
     }
 
-    /// Between single quotes fish still reads backslashes, and csh reads `!` and line ends. Such bytes become octal escapes.
+    /// Quotes an argument for any login shell. Special bytes become octal escapes, because even inside single quotes fish
+    /// interprets backslashes, and csh interprets `!` and newlines.
     static func encoded(_ word: String) -> String {
         let parts: [String] = word.utf8.map { byte in
             guard !(0x20...0x7E).contains(byte) || "\\'!".utf8.contains(byte) else {
@@ -89,12 +90,12 @@ struct SSHHost {
         return "'\(parts.joined())'"
     }
 
-    /// The words that run mesh there. sh turns an end by a signal into an exit code, which ssh passes on. It outlasts
-    /// Ctrl-C, which the program may handle.
+    /// Returns the ssh command line that runs mesh on the remote host. A wrapping `sh` converts death by a signal to an exit
+    /// code, which ssh passes on, and survives Ctrl-C, which the program may handle.
     ///
     /// - Parameters:
-    ///   - marksOutput: whether `marker` precedes mesh's output.
-    ///   - probe: an option with which mesh is tried first. If that fails, the exit code is 64 and nothing is printed.
+    ///   - marksOutput: whether to print `marker` before mesh's output.
+    ///   - probe: an option with which mesh is run first as a test. If that fails, the exit code is 64 and nothing is printed.
     func words(
         ofMesh arguments: [String], variables: [String] = [], probe: String? = nil, marksOutput: Bool = false,
         options: [String]

@@ -1,6 +1,7 @@
-// The last step of `mesh run`: this process becomes the launcher, or relays the program's streams from another host.
+// The last step of `mesh run`: this process either becomes the launcher, or relays the program's streams from another host.
 //
-// With `MESH_HOST` a first connection sends the project and saves this value. A second one, which has the terminal, runs it.
+// With `MESH_HOST`, a first ssh connection sends the project and saves this value. A second connection, which has the terminal,
+// runs it.
 
 import AgentLogic
 import Applications
@@ -16,9 +17,9 @@ import Volumes
 import Workloads
 
 struct PreparedRun {
-    /// The hidden subcommand that runs a saved value.
+    /// The hidden subcommand that executes a saved `PreparedRun`.
     static let subcommand: String = "receive-run"
-    /// A value that nobody has run by then belongs to a connection that broke off.
+    /// The age after which a saved run that was never executed is deleted, because its connection must have been interrupted.
     private static let savedSeconds: Int = 3_600
 
     private let run: PlannedRun
@@ -40,7 +41,7 @@ struct PreparedRun {
         self.directories = directories
     }
 
-    /// The run that this host's agent has received; nil if no agent has started this process.
+    /// Loads the run that this host's agent has received from another host. Returns nil if no agent started this process.
     init?(sentWith command: [String], directories: MeshDirectories) throws {
         guard let file = getenv(OrderedRun.specVariable).flatMap({ Int32(String(cString: $0)) }) else {
             return nil
@@ -55,9 +56,9 @@ struct PreparedRun {
         isSent = true
     }
 
-    // MARK: Between two connections
+    // MARK: Saving a run between two ssh connections
 
-    /// - Returns: the path for `init(savedAt:)`.
+    /// Saves the run to a file, and returns the path to pass to `init(savedAt:)`.
     func save() throws -> String {
         for name in FileBytes.names(in: directory)
         where name.hasSuffix(".sent")
@@ -139,7 +140,7 @@ struct PreparedRun {
             run: record)
     }
 
-    /// Nobody calls a run, and the run may call its own service.
+    /// Returns the config for a one-off run, which accepts no connections but may call its own service.
     private static func withoutServing(_ given: WorkloadConfiguration) -> WorkloadConfiguration {
         var configuration: WorkloadConfiguration = given
         configuration.publish = []
@@ -151,7 +152,7 @@ struct PreparedRun {
         if configuration.calls.count < Limits.configurationListMaximum {
             configuration.calls.append(.init(target: given.workload, port: nil))
         }
-        // As its hostname, a name of the service would lead to this program.
+        // Clear a hostname that is also a name of the service, because that name would otherwise resolve to this one-off program.
         let hostName: String = given.image.hostName.lowercased()
         if MeshNames.dashed(hostName) == given.workload.name
             || given.names.contains(where: { $0.name == hostName })
@@ -174,7 +175,8 @@ struct PreparedRun {
         }
     }
 
-    /// Another release's directory with files replaces the bind, as it would for `up`.
+    /// Returns whether the run mounts the bind mount's volume rather than `path`. As with `up`, a non-empty directory of another
+    /// application release replaces the volume.
     private func usesVolume(of mount: Mount, for path: String) -> Bool {
         let volume = ManagedVolume("\(run.name.namespace)/\(mount.volume)", in: paths)
         guard FileStatus(volume.directory) != nil else { return false }
@@ -183,7 +185,7 @@ struct PreparedRun {
             || FileBytes.names(in: path).isEmpty
     }
 
-    /// The service's binds whose data or files are on this host, which needn't be at their paths.
+    /// Returns the service's bind mounts whose data or files are stored on this host, possibly somewhere other than their source paths.
     private func binds(of configuration: WorkloadConfiguration, among mounts: [Mount]) -> [Mount] {
         configuration.image.volumes.compactMap { volume in
             guard case .path(let path) = volume.source else { return nil }
@@ -196,7 +198,7 @@ struct PreparedRun {
             }
             var mount: Mount? = found.first { $0.path == path } ?? found.first
             mount?.program = ""
-            // Without a path the launcher takes the archive, in place of the applying host's directory.
+            // Clear the path, so that the launcher uses the archive instead of the directory on the host that applied it.
             mount?.files?.path = ""
             return mount
         }

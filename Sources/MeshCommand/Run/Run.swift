@@ -1,4 +1,4 @@
-// Another command in place of a service's own, once, at this terminal: `mesh run web python manage.py migrate`.
+// Runs a one-off command in place of a service's own, in this terminal: `mesh run web python manage.py migrate`.
 
 import ArgumentParser
 import HostSupport
@@ -67,7 +67,8 @@ struct Run: ProjectCommand {
     }
 
     func validate() throws {
-        // The parser takes an unknown option before the service for a part of the command.
+        // Check for unsupported compose options, because the parser treats an unknown option before the service name as part of
+        // the command.
         if command.first?.hasPrefix("-") == true,
             let refusal = ComposeVerb.run.refusal(
                 among: Array(CommandLine.arguments.prefix { $0 != service }))

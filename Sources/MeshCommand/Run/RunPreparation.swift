@@ -1,4 +1,4 @@
-// Finds the service of `mesh run`, and runs the operations that come before its program.
+// Finds the service for `mesh run`, and runs the operations that must precede its program.
 
 import Applications
 import Deployments
@@ -11,7 +11,7 @@ import Workloads
 
 final class RunPreparation: ProjectSource {
     private let request: ProjectRequest
-    /// Nil if no file here has the service.
+    /// The compose project that defines the service, or nil if no local file does.
     private let project: RequestedProject?
     private var planned: PlannedRun?
 
@@ -23,7 +23,7 @@ final class RunPreparation: ProjectSource {
         project = try RunPreparation.project(for: request, receiver)
     }
 
-    /// The compose project that has the service, read with the service's profiles.
+    /// Returns the compose project that defines the service, read with the service's profiles enabled.
     static func project(for given: ProjectRequest, _ receiver: ProjectReceiver?) throws -> RequestedProject? {
         let found: RequestedProject? = try findProject(for: given, receiver)
         guard found != nil || !given.has(.compose) && !given.changesService else {
@@ -57,7 +57,7 @@ final class RunPreparation: ProjectSource {
                 fix: "use one of: \(names.joined(separator: ", "))",
                 exitCode: OrderedRun.ownFailure)
         }
-        // A service that the file defines but can't run must not lead to another project's.
+        // Throw if the file defines the service but mesh can't run it, so that the name doesn't resolve to another project's workload.
         if try ProjectNames(given.paths)?.workload(called: service) != nil {
             try project.files.compose?.refuse()
         }
@@ -98,7 +98,7 @@ final class RunPreparation: ProjectSource {
         }
     }
 
-    // MARK: For the executor
+    // MARK: ProjectSource conformance
 
     func intent() throws -> Intent {
         var run: RunIntent = try project.map(fromFile) ?? RunIntent(try managedWorkload(), of: nil)
@@ -110,7 +110,7 @@ final class RunPreparation: ProjectSource {
 
     private func fromFile(_ project: RequestedProject) throws -> RunIntent {
         var files: AppliedFiles = project.files
-        // Another host needs the digest of the image, and the roles of the mounts.
+        // Resolve the image digest and the mount roles if the run may go to another host, which needs them.
         if let name = files.service(called: service)?.spec.workload,
             project.received != nil || DomainHosts.running(paths) != nil
                 || StoredOrders.order(PlacementOrder.key(of: name), .domain, in: paths)?.spec != nil
@@ -167,7 +167,7 @@ final class RunPreparation: ProjectSource {
 }
 
 extension AppliedFiles {
-    /// A compose service with the config that runs it alone, without the services that share its network.
+    /// Returns a compose service with a config that runs it alone, without the services that share its network.
     func service(called text: String) -> AppliedWorkload? {
         for var workload in workloads {
             let names: [String] = [InstanceName(text).workload, text]

@@ -1,4 +1,4 @@
-// Replaces this process by a launcher that runs one config beside the managed instances of its workload.
+// Replaces this process with a launcher that runs one config alongside the managed instances of its workload.
 
 import AgentLogic
 import Applications
@@ -17,9 +17,11 @@ struct SingleLaunch {
 
     var directory: String { RunRecords(paths).directory }
 
+    /// Writes the config to a file, and executes the launcher.
+    ///
     /// - Parameters:
-    ///   - kind: tells the config files of one workload's launches apart.
-    ///   - run: the record by which the project finds the launch.
+    ///   - kind: a label in the file's name, which distinguishes the kinds of launch for one workload.
+    ///   - run: the record through which the project's commands find this one-off run.
     func execute(
         _ configuration: WorkloadConfiguration, as kind: String, in workingDirectory: String,
         options: [String], run: OneOffRun? = nil
@@ -29,7 +31,7 @@ struct SingleLaunch {
                 "mesh-launch was not found next to mesh or in PATH",
                 fix: "install all mesh executables together")
         }
-        // Options make the configs of concurrent runs differ, so each process has its own file. Later ones remove it.
+        // Delete the files of exited processes. Each process has its own config file, because options can make concurrent runs differ.
         for name in FileBytes.names(in: directory) where name.hasSuffix(".yaml") || name.hasSuffix(".json") {
             guard let process = name.split(separator: ".").dropLast().last.flatMap({ pid_t($0) }),
                 kill(process, 0) < 0, errno == ESRCH
@@ -40,7 +42,7 @@ struct SingleLaunch {
         let file: String = "\(directory)/\(name.namespace).\(name.name).\(kind).\(getpid()).yaml"
         try write(Array(YAMLText.file(configuration).utf8), to: file)
         if let run { try write(run.json.bytes, to: RunRecords.file(beside: file)) }
-        // Directories that were named by options are the launch's, too.
+        // Pass on the runtime and state directories, which command-line options may have changed.
         setenv("MESH_RUNTIME_DIR", paths.runtime, 1)
         setenv("MESH_STATE_DIR", paths.state, 1)
         chdir(workingDirectory)

@@ -1,4 +1,4 @@
-// The commands of docker compose, as spellings of mesh's own. `mesh compose` has the same options with compose's defaults.
+// docker compose's commands as top-level mesh commands. `mesh compose` accepts the same options, but uses compose's defaults.
 
 import ArgumentParser
 

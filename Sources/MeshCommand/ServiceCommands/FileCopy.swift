@@ -1,6 +1,6 @@
-// Copies files between this machine's tar and a `FileTransfer`, which `mesh exec` takes to the workload on any host.
+// Implements `mesh cp` by piping between the local tar and a `FileTransfer`, which `mesh exec` runs in the workload on any host.
 //
-// A workload controls its files, and under an earlier release its own tar, so the stream passes a `TarFilter`.
+// The stream passes through a `TarFilter`, because a workload controls its files and, under an earlier release, its own tar.
 
 import Glibc
 import HostSupport
@@ -9,11 +9,11 @@ import Workloads
 
 /// A source or a destination of `mesh cp`.
 struct CopyEnd {
-    /// Nil for this machine.
+    /// The workload that contains the path, or nil for a local path.
     var workload: String?
     let path: String
 
-    /// As for docker, a path here that has a colon begins with `/` or `.`.
+    /// Parses `NAME:PATH` or a local path. As with docker, a local path that contains a colon must start with `/` or `.`.
     init(_ text: String) {
         guard let colon = text.firstIndex(of: ":"), !text.hasPrefix("/"), !text.hasPrefix(".") else {
             (workload, path) = (nil, text)
@@ -25,7 +25,7 @@ struct CopyEnd {
 
     var isStream: Bool { workload == nil && path == "-" }
     private var last: String { path.split(separator: "/").last.map(String.init) ?? "." }
-    /// Nil if the path stands for a directory's content.
+    /// The last path component, or nil if the path refers to a directory's contents, as `DIR/.` does.
     var name: String? { [".", ".."].contains(last) ? nil : last }
     var parent: String {
         guard name != nil else { return path }
@@ -40,7 +40,7 @@ struct FileCopy {
     private let title: (source: String, destination: String)
     var followsLink: Bool = false
     var keepsOwners: Bool = false
-    /// See `TarFilter.Options`.
+    /// The value for `TarFilter.Options.hasBareNames` when the destination is a tar stream.
     var hasBareNames: Bool = false
     var execOptions: [String] = []
 
@@ -55,7 +55,9 @@ struct FileCopy {
         }
     }
 
-    /// - Parameter instances: these replace the name in the source or the destination, one after the other.
+    /// Performs the copy once per instance.
+    ///
+    /// - Parameter instances: the instance names that replace the workload's name in the source or the destination.
     func run(at instances: [String]) throws {
         guard !source.isStream || instances.count == 1 else {
             throw CommandError(
@@ -71,7 +73,7 @@ struct FileCopy {
 
     private func run(_ named: CopyEnd, _ to: CopyEnd) throws {
         if named.isStream { return try check([try process(.unpack, in: to.path, at: to).run() ?? -1]) }
-        // tar would follow all links below the top too.
+        // Resolve the source link here, because tar's own option would also follow all links inside the directory.
         let from: CopyEnd =
             followsLink && named.workload == nil && named.name != nil
             ? CopyEnd(FilePath.resolved(named.path)) : named
@@ -102,7 +104,7 @@ struct FileCopy {
         try copy(from, options, to: try process(.unpack, in: directory, at: to))
     }
 
-    /// Sets the rules for files that arrive in a directory of this machine.
+    /// Sets the safety rules for files that are copied from a workload into a local directory.
     private static func protect(_ directory: String, _ options: inout TarFilter.Options) {
         options.dropsPrivileges = true
         func kind(of path: TarFilter.Path) -> mode_t? {
@@ -113,7 +115,8 @@ struct FileCopy {
         }
         options.hasDirectory = { $0.isEmpty || kind(of: $0) == S_IFDIR }
         options.hasFile = { kind(of: $0) == S_IFREG }
-        // The next copy to the same destination would go into that directory.
+        // Don't allow a top-level symbolic link to a directory, because the next copy to the same destination would be written
+        // into that directory.
         options.allowsTopLink = { bytes in
             let target = String(decoding: bytes, as: UTF8.self)
             return FileStatus(target.hasPrefix("/") ? target : "\(directory)/\(target)")?.isDirectory != true
@@ -125,7 +128,9 @@ struct FileCopy {
         return try process(.test, in: path, at: end).run() == 0
     }
 
-    /// - Parameter writer: the command that unpacks; nil for standard output.
+    /// Packs the source, and pipes it through the filter.
+    ///
+    /// - Parameter writer: the process that unpacks the stream, or nil to write it to standard output.
     private func copy(_ from: CopyEnd, _ options: TarFilter.Options, to writer: ChildProcess?) throws {
         let reader: ChildProcess = try process(.pack, in: from.parent, at: from)
         let packing: (process: pid_t, pipe: Int32) = try FileCopy.start(reader, piping: STDOUT_FILENO)
@@ -184,7 +189,7 @@ struct FileCopy {
             ? [STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO] : action == .pack ? [STDIN_FILENO] : []
         let input: [ChildProcess.Descriptor] = closed.map { .null($0) }
         guard let workload = end.workload else {
-            // Only this machine's tar is sure to know the option.
+            // Pass `--no-unquote` only to the local tar, because the workload's tar may not support it.
             return ChildProcess(["tar", "--no-unquote"] + transfer.tarWords.dropFirst(), descriptors: input)
         }
         (transfer.followsLink, transfer.keepsOwners) = (followsLink, keepsOwners)

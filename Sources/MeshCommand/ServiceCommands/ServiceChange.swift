@@ -1,4 +1,4 @@
-// `mesh down`, `start`, `pull` and `build`, which act on some services of a compose project.
+// Implements `mesh down`, `start`, `pull` and `build`, which act on selected services of a compose project.
 
 import Applications
 import Deployments
@@ -54,7 +54,8 @@ final class ServiceChange: ProjectSource {
         try project.files.workloads(of: request.services, withNeeds: withNeeds)
     }
 
-    /// A service with both `build` and `image` is pulled by docker compose too, and a failure is then only a warning.
+    /// Pulls the services' images. As in docker compose, a service with both `build` and `image` is pulled too, and a failure is
+    /// then only a warning.
     private func pull() throws -> CommandOutput {
         let outline = ProjectOutline(compose)
         let built = Set(
@@ -102,7 +103,7 @@ final class ServiceChange: ProjectSource {
         return outcomes.answer(json: request.isJSON)
     }
 
-    // MARK: For the executor
+    // MARK: ProjectSource conformance
 
     func intent() throws -> Intent {
         let names: [WorkloadName] = try chosen(withNeeds: false).map(\.spec.workload)

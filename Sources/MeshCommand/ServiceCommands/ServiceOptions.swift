@@ -1,4 +1,4 @@
-// The options of docker compose that the plain verbs share.
+// The docker compose options that mesh's top-level commands share.
 
 import ArgumentParser
 import Planning
@@ -53,7 +53,7 @@ struct AttachOptions: ParsableArguments {
 }
 
 extension NameSpecification {
-    /// The names of options that scripts pass to docker compose, and that change nothing here.
+    /// Returns the names of options that scripts pass to docker compose, and that mesh accepts but ignores.
     static func ignored(_ names: String...) -> NameSpecification {
         NameSpecification(names.map { $0.count == 1 ? .customShort(Character($0)) : .customLong($0) })
     }

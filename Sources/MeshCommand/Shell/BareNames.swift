@@ -1,7 +1,7 @@
-// In a compose project's directory, a bare name means that project's service or volume, whether it runs or not.
-// A path means the volume of that bind.
+// In a compose project's directory, an unqualified name refers to that project's service or volume, whether or not it is running.
+// A path refers to the volume of that bind mount.
 //
-// The command line is rewritten before anything runs, so that every command, and the host of `MESH_HOST`, gets the full name.
+// The command line is rewritten before anything runs, so that every command, including one sent to `MESH_HOST`, gets the full name.
 
 import ArgumentParser
 import Deployments
@@ -11,7 +11,7 @@ import Workloads
 
 /// A command whose arguments name workloads or volumes.
 protocol NamingCommand: ParsableCommand {
-    /// Nil stands for an optional argument that is missing.
+    /// The workload or volume names in the command's arguments. A nil element is an optional argument that was omitted.
     var subjectNames: [String?] { get }
 }
 
@@ -22,7 +22,7 @@ enum BareNames {
         command is any VolumeNamingCommand && name.map(BindPaths.isPath) == true
     }
 
-    /// - Returns: the words with full names, and their command.
+    /// Replaces unqualified names with `NAMESPACE/NAME`, and returns the new arguments and the command parsed from them.
     static func qualify(_ given: [String], of parsed: any ParsableCommand) throws -> (
         [String], any ParsableCommand
     ) {
@@ -39,7 +39,7 @@ enum BareNames {
                     : command is any VolumeNamingCommand
                         ? project?.volume(called: name) : project?.workload(called: name)
             else { continue }
-            // The same word may also be an option's value, or an argument of a program. Only the parser can tell.
+            // Try each occurrence and parse again, because the same word may also be an option's value or a program's argument.
             for (index, word) in words.enumerated() where word == name || word.hasSuffix("=" + name) {
                 var trial: [String] = words
                 trial[index] = word.dropLast(name.count) + full

@@ -6,7 +6,7 @@ import HostClient
 import HostSupport
 import Workloads
 
-/// A command that looks, answers once and ends.
+/// A command that produces its whole output once, and then exits.
 protocol Command: ParsableCommand {
     func answer() throws -> CommandOutput
 }
@@ -30,7 +30,7 @@ struct ReportOptions: ParsableArguments {
     @Flag(help: "Print the output as JSON.") var json = false
 }
 
-/// At a terminal a list leaves mesh's own workloads out. Scripts get all rows.
+/// The `--all` option of lists. On a terminal, lists hide mesh's internal workloads by default; scripts get all rows.
 struct FoldOptions: ParsableArguments {
     @Flag(name: .shortAndLong, help: "Also show mesh's system workloads, which are hidden in a terminal.")
     var all = false
@@ -39,13 +39,13 @@ struct FoldOptions: ParsableArguments {
         !all && workload.hasPrefix("mesh/") && isatty(STDOUT_FILENO) == 1
     }
 
-    /// The line below a list; empty where nothing is left out.
+    /// Returns the footer that says how many workloads were hidden, or an empty string if none were.
     func note(on count: Int) -> String {
         count == 0 ? "" : "system workloads hidden: \(count); use --all to show them\n"
     }
 }
 
-/// Which workload a report is about, as every command takes it, and as `--workload`.
+/// Selects the workload that a report is about, either as a positional argument or with `--workload`.
 struct SubjectOptions: ParsableArguments {
     @Argument(
         help: ArgumentHelp(
@@ -58,7 +58,7 @@ struct SubjectOptions: ParsableArguments {
 
     var workload: String? { name ?? option }
 
-    /// A warning that the report lacks what the workload's guests have recorded; empty if it has no guests.
+    /// Returns a warning that the report omits the records of the workload's guests, or an empty string if it has no guests.
     func guestNote(_ command: String, _ paths: MeshPaths) -> String {
         workload.map { GuestInstance.named($0, in: paths).note("for its own records, run mesh \(command)") }
             ?? ""

@@ -3,12 +3,12 @@
 import ArgumentParser
 
 enum CommandList {
-    /// These commands belong to a group, and also answer without its name, as they did in 0.1.0.
+    /// The commands that belong to a group, but can also be run without the group's name, as in release 0.1.0.
     static let olderSpellings: [any ParsableCommand.Type] = [
         Cordon.self, Uncordon.self, Drain.self, Label.self, Lock.self, Unlock.self, Split.self,
     ]
 
-    /// At most 24 lines of 80 columns.
+    /// The text of `mesh --help`, which must fit in 24 lines of 80 columns.
     static let overview = """
         mesh runs compose files and other programs on one or more machines.
 
@@ -37,7 +37,7 @@ enum CommandList {
 
         """
 
-    /// Every command in its present spelling, each group before its members.
+    /// Returns every command under its current name, with each group before its members.
     static func all(below group: any ParsableCommand.Type = Mesh.self, named path: [String] = [])
         -> [(words: [String], command: any ParsableCommand.Type)]
     {
@@ -50,7 +50,7 @@ enum CommandList {
         return found
     }
 
-    /// Nil unless the words ask for one of the two lists.
+    /// Returns the overview or the full command list if `words` requests one, and otherwise nil.
     static func text(for words: [String]) -> String? {
         switch words {
         case [], ["help"], ["--help"], ["-h"]: overview
@@ -59,7 +59,7 @@ enum CommandList {
         }
     }
 
-    /// `Deploy/manual` reads it, so it has the headings and columns of every other help.
+    /// The text of `mesh help all`. It uses the same headings and columns as all other help texts, because `Deploy/manual` parses it.
     private static var wholeList: String {
         let commands = all()
         var text = """

@@ -22,7 +22,7 @@ struct DirectoryOptions: ParsableArguments {
 }
 
 extension MeshDirectories {
-    /// The options that name these directories.
+    /// The command-line options that select these directories.
     var arguments: [String] {
         (runtimeDirectory.map { ["--runtime-dir", $0] } ?? [])
             + (stateDirectory.map { ["--state-dir", $0] } ?? [])

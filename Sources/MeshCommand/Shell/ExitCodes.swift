@@ -6,10 +6,10 @@ import Glibc
 import HostSupport
 
 enum ExitCodes {
-    /// Tells a `mesh` that ssh has started that the command was typed in docker compose's grammar.
+    /// The environment variable that tells a remote `mesh`, started over ssh, to use docker compose's exit codes.
     static let composeVariable: String = "MESH_EXITS_AS_COMPOSE"
 
-    /// docker compose exits with 1 for all its own failures. Only the main thread uses this value.
+    /// Whether to use docker compose's exit codes, which are 1 for all of its own failures. Only the main thread uses this value.
     nonisolated(unsafe) static var followCompose: Bool = false
 
     /// Runs a command, prints its error, and returns its exit code.
@@ -39,13 +39,14 @@ enum ExitCodes {
         }
     }
 
-    /// An error repeats the invalid value, whose control characters must not reach the terminal.
+    /// Prints an error with secrets masked and control characters escaped, because it may quote an invalid value.
     private static func printError(_ text: String) {
         let cells: [Substring] = SecretSources.masked(text).split(
             separator: "\t", omittingEmptySubsequences: false)
         StandardError.write(cells.map { Table.visibleLines(String($0)) }.joined(separator: "\t") + "\n")
     }
 
-    /// The exit code for one of mesh's own. 126 and 127 are about the user's program.
+    /// Converts one of mesh's exit codes to 1 if `followCompose` is set. 0 is kept, and so are 126 and 127, which concern the
+    /// user's program.
     static func own(_ code: Int32) -> Int32 { followCompose && ![0, 126, 127].contains(code) ? 1 : code }
 }

@@ -1,4 +1,4 @@
-// The workloads that this host has ever heard of, to tell a typo from a name on another host.
+// The workload names that this host has seen, used to distinguish a typo from the name of a workload on another host.
 
 import HostClient
 import HostSupport
@@ -7,7 +7,7 @@ import Inspection
 import Workloads
 
 struct KnownNames {
-    /// Each as `namespace/name`.
+    /// The known workloads, each as `namespace/name`.
     private let names: Set<String>
 
     /// Collects the workloads that run here or in guests, the local workloads' peers, and all that left records.
@@ -32,7 +32,7 @@ struct KnownNames {
 
     func has(_ name: WorkloadName) -> Bool { names.contains(name.description) }
 
-    /// Whether the pattern means any of them.
+    /// Returns whether the pattern matches any known workload.
     func has(_ pattern: IdentityPattern) -> Bool {
         names.contains { name in
             let parts = name.split(separator: "/").map(String.init)
@@ -43,7 +43,7 @@ struct KnownNames {
         }
     }
 
-    /// `did you mean web?`, where a known name is near.
+    /// Returns a suggestion such as `did you mean web?` if a known name is similar to `name`.
     func suggestion(for name: String) -> String? {
         // Drop the default namespace, so that it doesn't make names look similar.
         func short(_ name: String) -> String { name.hasPrefix("default/") ? String(name.dropFirst(8)) : name }

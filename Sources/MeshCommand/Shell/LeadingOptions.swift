@@ -1,4 +1,4 @@
-// docker compose's options before a plain verb, as in `mesh -f prod.yaml up`.
+// Handles docker compose's options before a top-level subcommand, as in `mesh -f prod.yaml up`.
 
 import Applications
 import Deployments
@@ -10,7 +10,8 @@ enum LeadingOptions {
         "plan", "apply", "up", "down", "start", "pull", "build", "run",
     ]
 
-    /// Puts the options after a verb that reads the files. Other verbs find the project's names by compose's variables.
+    /// Moves the leading options after a subcommand that reads compose files. For other subcommands, exports them as compose's
+    /// environment variables instead.
     static func moved(in given: [String]) throws(CommandError) -> [String] {
         guard let first = given.first, first.hasPrefix("-"), !["-h", "--help", "--version"].contains(first),
             ComposeVerb.leadingOptions.contains(where: { option in

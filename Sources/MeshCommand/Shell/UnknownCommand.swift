@@ -4,7 +4,7 @@ import ArgumentParser
 import HostSupport
 
 enum UnknownCommand {
-    /// Nil where the words name a command, or an option stands before one.
+    /// Returns an error with a suggestion for an unknown command. Returns nil if `words` names a command, or if an option precedes it.
     static func failure(_ words: some Sequence<String>) -> CommandError? {
         var command: any ParsableCommand.Type = Mesh.self
         var path: [String] = []
@@ -27,7 +27,7 @@ enum UnknownCommand {
 
     private static func text(_ words: [String]) -> String { (["mesh"] + words).joined(separator: " ") }
 
-    /// A command of this group under another name, or a typo, or the same command in other groups.
+    /// Suggests the intended command: a synonym in this group, the same command in another group, or a correction of a typo.
     private static func meant(by word: String, after path: [String]) -> String {
         let commands: [[String]] = CommandList.all().map(\.words)
         let siblings = commands.filter { $0.dropLast() == path[...] }.compactMap(\.last)
@@ -46,7 +46,7 @@ enum UnknownCommand {
         return path.isEmpty ? "see mesh --help" : "use one of: \(siblings.joined(separator: ", "))"
     }
 
-    /// The commands of a group that a word may stand for, the likeliest first.
+    /// Maps a word to the subcommands that it may mean, most likely first.
     private static let synonyms: [String: [String]] = [
         "ls": ["list", "show", "status"], "get": ["list", "show", "status"], "list": ["show", "status"],
         "show": ["list", "status"], "status": ["list", "show", "verify"], "inspect": ["list", "show"],

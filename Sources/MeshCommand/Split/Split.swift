@@ -84,13 +84,13 @@ enum SplitGrammar {
         return shares
     }
 
-    /// `1.4: 95 %, 2.0: 5 %`, whatever the shares' sum is.
+    /// Formats the shares as percentages of their sum, such as `1.4: 95 %, 2.0: 5 %`.
     static func percent(_ shares: [TrafficSplit.Share]) -> String {
         let whole = shares.reduce(0) { $0 + Int($1.weight) }
         return shares.map { "\($0.version): \(percent(Int($0.weight), of: whole))" }.joined(separator: ", ")
     }
 
-    /// With one digit behind the point, where it isn't 0.
+    /// Formats `part` as a percentage of `whole`, with one decimal place unless that digit is 0.
     static func percent(_ part: Int, of whole: Int) -> String {
         guard whole > 0 else { return "-" }
         let tenths = (part * 1000 + whole / 2) / whole
@@ -99,6 +99,6 @@ enum SplitGrammar {
 }
 
 extension TrafficSplit {
-    /// As `mesh policy split` takes them.
+    /// The shares as `VERSION=WEIGHT` arguments for `mesh policy split`.
     var words: String { shares.map { "\($0.version)=\($0.weight)" }.joined(separator: " ") }
 }

@@ -1,6 +1,6 @@
-// The effect of a traffic split: where flows have gone since, by the records of this host.
+// Reports the effect of a traffic split: which versions have received flows since it was set, according to this host's records.
 //
-// A flow is on record at both of its ends, of which either may be elsewhere: the larger count of the two is shown.
+// Both ends record a flow, and either end may be on another host, so the larger of the two counts is shown.
 
 import HostClient
 import HostSupport
@@ -13,7 +13,7 @@ import Workloads
 struct SplitReport {
     private let name: WorkloadName
     private let split: TrafficSplit?
-    /// Versions that run, as this host's instances and callers know them.
+    /// The workload's running versions, as known from this host's instances and callers.
     private var running: Set<String> = []
     private var isHTTP: Bool = false
     private var leftOut: [String: String] = [:]
@@ -35,7 +35,7 @@ struct SplitReport {
                 }
             }
         }
-        // Without its last letter, so that what came within the same second counts.
+        // Drop the timestamp's final `Z`, so that the string comparison includes flows opened within the same second.
         if let split {
             count(since: String(WallTime.rfc3339(seconds: Int(split.since.seconds)).dropLast()), paths)
         }
@@ -61,7 +61,7 @@ struct SplitReport {
         opened = counts
     }
 
-    /// Names each version that nobody runs, and each that runs and gets nothing.
+    /// Returns a warning for each version that has a share but isn't running, and for each running version that has no share.
     func warning(of shares: [TrafficSplit.Share]) -> String {
         let place = VersionShares(TrafficSplit(name, shares, since: WallTime(seconds: 0)))
         let taken = Set(running.compactMap { place.position(of: VersionPrefix(stated: $0)) })

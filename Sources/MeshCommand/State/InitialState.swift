@@ -9,14 +9,16 @@ import Workloads
 
 extension StateContents.Kind: ExpressibleByArgument {}
 
-/// Writes a replica's contents as the initial contents of another state.
+/// Writes a replica's contents as the initial contents of another state store.
 struct InitialState {
     let kind: StateContents.Kind
-    /// Of the new files.
+    /// The replica group that the new files belong to.
     let files: StateGroup
     var hasUsers = true
 
-    /// - Parameter parent: the directory above the replica's.
+    /// Writes `contents` to the new replica's log.
+    ///
+    /// - Parameter parent: the parent of the replica's directory.
     func write(_ contents: StateContents, to log: inout StateLogRun, beneath parent: String) throws {
         let now = Now(monotonic: MonotonicTime(nanoseconds: 0), wall: WallTime.current())
         let seed = UInt64.random(in: .min ... .max)
@@ -51,7 +53,7 @@ extension StateLogRun {
 }
 
 extension StateGroup {
-    /// The group that a workload's state files of this kind carry in this host's trust domain.
+    /// Returns the replica group recorded in a workload's state files of this kind, in this host's trust domain.
     static func files(
         of workload: WorkloadName, _ kind: StateContents.Kind, _ paths: MeshPaths
     ) throws(CommandError) -> StateGroup {

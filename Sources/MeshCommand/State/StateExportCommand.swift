@@ -27,7 +27,8 @@ struct StateExportCommand: Command {
 
     func answer() throws -> CommandOutput {
         let slot = try StateSubject(subject, in: options.directories.paths).slot()
-        // Before it is locked, which leaves a file and takes the directory's mode back: it may be any directory.
+        // Verify that the directory holds a state store before locking it, because it may be any directory, and locking creates a
+        // file and restricts its mode.
         guard try StateReport(reading: slot).group != nil else {
             throw CommandError(
                 "\(slot) contains no readable state", fix: "see `mesh state verify \(subject)`",

@@ -29,7 +29,7 @@ struct StateInit: Command {
         let directory = paths.stateDataDirectory(workload)
         let isNew: Bool
         do {
-            // This creates the directory and its parents.
+            // Opening a `StateDirectory` creates the directory and its parents.
             _ = try StateDirectory(path: directory)
             isNew = try GroupFile.allow(in: directory)
         } catch {

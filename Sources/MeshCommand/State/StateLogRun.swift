@@ -3,7 +3,7 @@ import Primitives
 import ReplicatedState
 import StateFiles
 
-/// A replica's log, driven by a command: each step is done to its end before the next.
+/// Drives a replica's log synchronously from a command: each step completes before the next one starts.
 struct StateLogRun {
     let directory: StateDirectory
     @Boxed private var log: StateLog
@@ -11,7 +11,7 @@ struct StateLogRun {
     private(set) var isClosed = false
     private var snapshotEnd: String?
 
-    /// Locks the directory and opens the log, which repairs what may be repaired.
+    /// Locks the directory and opens the log, which performs the repairs that `configuration` permits.
     init(_ path: String, _ configuration: StateLogConfiguration) throws(CommandError) {
         do { directory = try StateDirectory(path: path) } catch {
             throw CommandError(error)
@@ -22,7 +22,7 @@ struct StateLogRun {
         try settle(effects)
     }
 
-    /// The chunks become the snapshot.
+    /// Writes `chunks` as the log's snapshot.
     mutating func restore(_ chunks: [[UInt8]]) throws(CommandError) {
         guard log.beginSnapshot() != nil else {
             throw CommandError(
@@ -67,7 +67,7 @@ struct StateLogRun {
         try settle(effects)
     }
 
-    /// Nothing here waits for a time.
+    /// A constant time, because no operation here depends on a timer.
     private static let now = MonotonicTime(nanoseconds: 0)
 
     private mutating func settle(_ first: [StateLogEffect]) throws(CommandError) {

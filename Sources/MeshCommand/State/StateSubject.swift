@@ -3,7 +3,7 @@ import Identity
 import SystemIO
 import Workloads
 
-/// Whose state a command is about: a workload of this host, or a replica's directory.
+/// The target of a `mesh state` command: a workload on this host, or a replica's directory.
 struct StateSubject {
     private let text: String
     private let paths: MeshPaths
@@ -13,7 +13,7 @@ struct StateSubject {
         self.paths = paths
     }
 
-    /// The directories of its replicas here, one at least.
+    /// Returns the directories of the target's replicas on this host. Throws if there are none.
     func slots() throws(CommandError) -> [String] {
         if isPath {
             if let status = FileStatus(text), status.isDirectory { return [text] }
@@ -33,7 +33,8 @@ struct StateSubject {
         return slots.map { "\(directory)/\($0)" }
     }
 
-    /// The state's only replica directory. A launch that was refused leaves a directory with nothing but a name.
+    /// Returns the only replica directory. Directories with just a replica name and a lock, which a rejected launch leaves
+    /// behind, are ignored if another has data.
     func slot() throws(CommandError) -> String {
         var slots = try slots()
         let written = slots.filter { slot in
@@ -49,7 +50,8 @@ struct StateSubject {
         return slots[0]
     }
 
-    /// Whether a directory is meant, and not a workload whose name a directory may have by chance.
+    /// Whether the argument is a directory path. A path must start with `/` or `.`, so that a workload's name is never mistaken
+    /// for a directory.
     var isPath: Bool { text.hasPrefix("/") || text.hasPrefix(".") }
 
     func workload() throws(CommandError) -> WorkloadName { try WorkloadName(argument: text) }

@@ -49,10 +49,10 @@ struct StateVerdict {
         report = try StateReport(reading: directory)
     }
 
-    /// A launch that was refused leaves a directory without one.
+    /// Whether the directory contains a state store. A rejected launch leaves a directory without one.
     var holdsState: Bool { !report.files.isEmpty || report.opening != nil || report.refusal != nil }
 
-    /// A torn end is as it should be after a crash.
+    /// Whether the log is undamaged. A torn final record isn't damage, because it is expected after a crash.
     var isWhole: Bool { report.refusal == nil && report.opening?.damage == nil }
 
     var text: String {
@@ -63,7 +63,7 @@ struct StateVerdict {
             text += file.fault.map { "; \($0)" } ?? ""
             text += "\n"
         }
-        // The replica's name belongs there, and is none of the log's files.
+        // Don't list the file `replica`, which holds the replica's name and is expected although it isn't part of the log.
         for other in report.others where other != "replica" { text += "  \(other): not read\n" }
         return text + "  \(conclusion)\n"
     }

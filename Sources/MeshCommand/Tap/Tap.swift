@@ -30,14 +30,14 @@ struct Tap: ParsableCommand {
     }
 }
 
-/// The files of one workload that are followed.
+/// Follows the flow record files of one workload, for `mesh tap`.
 struct TapTurn {
     private let workload: String
     private let paths: MeshPaths
     private let json: Bool
     private var followers: [String: (file: StoredRecords, follower: RecordFollower)] = [:]
 
-    /// Begins at the end of what is there.
+    /// Starts following the existing record files from their current end.
     init(workload: String, paths: MeshPaths, json: Bool) throws(CommandError) {
         self.workload = workload
         self.paths = paths
@@ -45,7 +45,7 @@ struct TapTurn {
         let files = TapTurn.files(workload, paths)
         if files.isEmpty {
             let instances = try Instance.named(workload, in: paths)
-            // Root sees other users' sockets here, but their records lie in their own state directories.
+            // Reject another user's workload: root can see its socket here, but its records are in that user's state directory.
             guard instances.contains(where: { $0.directory.hasPrefix(paths.instancesDirectory + "/") }) else {
                 throw CommandError(
                     "\(workload) and its flow records belong to another user",
@@ -61,7 +61,7 @@ struct TapTurn {
         StoredRecords.all(in: paths).filter { !$0.isRotated && $0.isCalled(workload) }
     }
 
-    /// The lines of what has happened since the last call.
+    /// Returns the formatted events that were recorded since the last call.
     mutating func newLines() -> String {
         for file in TapTurn.files(workload, paths) where followers[file.path] == nil {
             followers[file.path] = (file, RecordFollower(path: file.path, fromEnd: false))

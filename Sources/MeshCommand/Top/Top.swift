@@ -98,7 +98,10 @@ struct Top: Command {
             CommandOutput(text: options.json ? "\(json)\n" : text(reports, own: view.own)))
     }
 
-    /// - Parameter reports: of `TopWatch`. Cells go by their titles, since another release may have other columns.
+    /// Formats the table.
+    ///
+    /// - Parameter reports: each host's `TopWatch` report. Cells are looked up by column title, because another release may have
+    ///   different columns.
     private func text(_ reports: [(host: String?, report: JSON)], own: String) -> String {
         let hasHosts = reports.contains { $0.host != nil }
         let rows = reports.flatMap { host, report in report["rows"].list.map { $0.from(host ?? own) } }
@@ -128,7 +131,7 @@ struct Top: Command {
             + RequestsReport.text(RequestsReport.rows(in: reports), ownHost: hasHosts ? own : nil)
     }
 
-    /// Lines as the terminal has them; each clears what an earlier drawing left behind it.
+    /// Crops the text to the terminal's size, and makes each line erase the rest of the previous frame's line.
     private static func fitted(_ text: String) -> String {
         var size = winsize()
         let isKnown = ioctl(STDOUT_FILENO, UInt(TIOCGWINSZ), &size) == 0 && size.ws_row > 1

@@ -51,7 +51,7 @@ struct Trace: Command {
         unread.isEmpty ? "" : " (\(unread.prefix(3).joined(separator: ", ")))"
     }
 
-    /// The flows with such an id, and the files that couldn't be read.
+    /// Searches for the flows whose id starts with the given prefix. Also returns the files that couldn't be read.
     private func found() throws -> (search: FlowSearch, unread: [String]) {
         var search = FlowSearch(prefix: flow)
         let wanted = Array("\"flow_id\":\"\(flow.lowercased())".utf8)

@@ -1,4 +1,4 @@
-// This host leaves its trust domain for another. What was here is moved aside, never deleted.
+// Moves this host from its trust domain to another. The old domain's files are moved aside, never deleted.
 
 import Glibc
 import HostClient
@@ -10,7 +10,7 @@ import SystemIO
 import Workloads
 
 enum DomainChange {
-    /// Workloads must have ended: their identities are the old domain's.
+    /// Throws if any workload is running, because its identity belongs to the old domain.
     static func refuseWhileWorkloadsRun(_ paths: MeshPaths) throws(CommandError) {
         guard !FileBytes.names(in: paths.instancesDirectory).isEmpty else { return }
         throw CommandError(
@@ -28,14 +28,14 @@ enum DomainChange {
         }
     }
 
-    /// - Returns: the directory that has it now; nil where there was nothing.
+    /// Moves the current domain's files to a new directory, and returns its path. Returns nil if the host has no domain.
     @discardableResult
     static func moveAside(_ paths: MeshPaths, _ current: TrustFiles?) throws(CommandError) -> String? {
         guard let current else { return nil }
         let aside = "\(paths.state)/\(current.bundle.trustDomain).replaced-\(KeyFiles.now().seconds)"
         try KeyFiles.makeDirectory(aside)
         let directories = [
-            // The trust directory goes first: without it, nothing here is of any domain.
+            // Move the trust directory first, because without it the host no longer belongs to any domain.
             (paths.trustDirectory, "trust"), (paths.issuerDirectory, "issuer"),
             (paths.policyDirectory, "policy"),
         ]
@@ -48,9 +48,9 @@ enum DomainChange {
         return aside
     }
 
-    /// The trust directory comes last and by rename: before it is there, nothing has changed.
+    /// Installs a trust grant. The trust directory is created last, by a rename, so the change takes effect only at that point.
     ///
-    /// - Parameter secret: the issuer's.
+    /// - Parameter secret: the issuer's private key.
     static func write(
         _ given: TrustGrant, _ secret: SecretBytes, _ paths: MeshPaths
     ) throws(CommandError) {
@@ -73,7 +73,8 @@ enum DomainChange {
             }
         }
         unlink(paths.requestedKeyFile)
-        // The node for all users has started again meanwhile. Its next start lets them read the new bundle.
+        // Stop the node shared by all users, which has restarted in the meantime. Its next start makes the new trust bundle
+        // readable to them.
         if paths.domain != paths.state { endNode(paths) }
     }
 }

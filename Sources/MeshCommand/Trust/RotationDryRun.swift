@@ -1,14 +1,14 @@
-// Finds what a change of the trust bundle or the issuer's root would cut, by asking this host's instances about themselves and
-// their sessions' peers.
+// Finds the connections that a change of the trust bundle or of the issuer's root would cut, by querying this host's instances
+// about themselves and their session peers.
 
 import HostClient
 import HostSupport
 
 struct RotationDryRun {
     enum Change {
-        /// Only these roots, by key id, will be trusted.
+        /// Only the roots with these key ids will be trusted.
         case roots([String])
-        /// Leaves will rest on this root, which is in the bundle from that number on.
+        /// Leaf certificates will chain to this root, which is in every trust bundle from sequence number `bundle` on.
         case issuer(String, bundle: UInt64)
     }
 
@@ -52,7 +52,8 @@ struct RotationDryRun {
         return problems
     }
 
-    /// Peers of a version that doesn't state its bundle aren't known.
+    /// Returns problems for an instance, or any of its peers, whose trust bundle lacks the new root. Peers whose version doesn't
+    /// report its bundle are skipped.
     private static func unaware(
         _ subject: String, _ report: JSON, _ root: String, _ bundle: UInt64
     ) -> [Problem] {
@@ -74,7 +75,7 @@ struct RotationDryRun {
         return problems
     }
 
-    /// For people: one line a problem, or that there is none.
+    /// Formats the result for users: one line per problem, or a line saying that there are none.
     func text(_ stage: String) -> String {
         guard !problems.isEmpty else {
             return "\(stage): no workload would be cut off; checked \(asked) instances on this host and "

@@ -1,18 +1,18 @@
-// A root of a trust domain follows another in three stages, so that at no moment somebody holds a certificate
-// that somebody else doesn't believe yet, or no longer:
+// A trust domain's root is rotated in three stages, so that nobody ever holds a certificate that someone else doesn't trust
+// yet, or no longer trusts:
 //
 //     add      the bundle holds the old and the new root           every sidecar gets the bundle
-//     sign     issuers' certificates are the new root's            every sidecar gets a leaf under it
-//     remove   the bundle holds the new root alone
+//     sign     the new root signs the issuers' certificates        every sidecar gets a leaf under it
+//     remove   the bundle holds only the new root
 //
-// A stage is ripe once the one before has reached everybody, which its rehearsal asks.
+// A stage may start once the previous one has reached everyone, which the stage's dry run checks.
 
 import HostClient
 import Identity
 
 enum RotationStage: String {
     case none
-    /// The bundle has a second root, and the issuer is still the first's.
+    /// The trust bundle has a second root, but the issuer is still signed by the first.
     case added
     case signed
 
@@ -35,8 +35,8 @@ enum RotationStage: String {
 }
 
 extension RootDirectory {
-    /// The root that follows, until issuers are signed by it.
+    /// The key file of the new root, until that root has signed the issuers.
     var nextKeyFile: String { path + "/root-next.key" }
-    /// The root that was followed, until it leaves the bundle.
+    /// The key file of the previous root, until that root is removed from the trust bundle.
     var oldKeyFile: String { path + "/root-old.key" }
 }

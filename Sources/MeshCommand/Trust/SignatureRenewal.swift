@@ -1,5 +1,5 @@
-// Orders and policies are valid only while their signing keys are. Before such a key ends they are signed again, so that hosts
-// still follow them after a restart. Running workloads aren't affected.
+// Deployment orders and policies are valid only while their signing keys are. Before such a key becomes invalid they are signed
+// again, so that hosts still accept them after a restart. Running workloads aren't affected.
 
 import AgentLogic
 import Glibc
@@ -14,8 +14,10 @@ import SystemIO
 import Workloads
 
 enum SignatureRenewal {
-    /// - Parameter isEnding: whether what this certificate's key has signed won't be followed any more.
-    /// - Returns: the names of the workloads whose orders this host's operator's key couldn't take over.
+    /// Signs the affected deployment orders again with this host's operator key.
+    ///
+    /// - Parameter isEnding: returns whether a certificate's signatures will no longer be accepted.
+    /// - Returns: the names of the workloads whose orders this host's operator key couldn't sign.
     @discardableResult
     static func signAgain(
         _ paths: MeshPaths, where isEnding: (Certificate) -> Bool
@@ -33,7 +35,7 @@ enum SignatureRenewal {
                 let order = try? PlacementOrder(canonical: bytes, verifiedBy: bundle)
             else { continue }
             let isFormer = !place.hasPrefix(PlacementOrder.keyPrefix)
-            // A host that has come back since isn't sent away again.
+            // Don't renew the removal order of a host that has since rejoined.
             if case .host(let name, PlacementOrder.removedDuty, _) = order.subject, try isAlive(name, runner)
             {
                 continue
@@ -52,8 +54,8 @@ enum SignatureRenewal {
         return left
     }
 
-    /// A host that has applied nothing yet hears of orders once it takes part in deciding about them. One that can't goes on
-    /// without.
+    /// Starts participating in the domain, so that a host that has applied nothing yet receives the deployment orders. A host
+    /// that can't participate continues without them.
     static func listen(_ directories: DirectoryOptions) {
         guard FileStatus(directories.paths.managedDirectory(SignatureRenewal.state)) == nil,
             DomainHosts.couldTakePart(directories.paths),
@@ -64,7 +66,8 @@ enum SignatureRenewal {
         runner.wait(deadline: deadline) { (try? hosts.all().count) ?? 0 >= 2 }
     }
 
-    /// Operators' keys that orders stand by, and that neither their certificates nor any host call a host's own.
+    /// Returns the operator keys that have signed deployment orders, but that neither their certificates nor any host attribute
+    /// to a host.
     static func strangeKeys(_ paths: MeshPaths, besides hosts: [KnownHost]) throws -> [[UInt8]] {
         guard FileStatus(paths.managedDirectory(SignatureRenewal.state)) != nil,
             let runner = try RunnerClient(paths)
@@ -86,7 +89,8 @@ enum SignatureRenewal {
 
     private static let state = try! WorkloadName(namespace: "mesh", name: "hosts")
 
-    /// A runner of an earlier release doesn't know the question.
+    /// Returns the stored order after `key`. Errors end the iteration, because a runner of an earlier release doesn't support
+    /// this request.
     private static func next(after key: String, _ runner: RunnerClient) -> RunnerAnswer {
         (try? runner.ask(.orderAfter(key))) ?? .done
     }
@@ -96,7 +100,7 @@ enum SignatureRenewal {
         return hosts.contains { $0.isAlive && (try? HostStatus(canonical: $0.hostStatus))?.host == name }
     }
 
-    /// The policy in force, by this host's key, where the one that has signed it is ending.
+    /// Signs the current policy again with this host's key, if the key that signed it is about to become invalid.
     static func signPolicyAgain(_ paths: MeshPaths, where isEnding: (Certificate) -> Bool) throws {
         guard try HeldPolicy.all(paths).contains(where: { isEnding($0.certificate) }) else { return }
         _ = try PolicyRollout(try PolicyDraft(following: paths).signed(), paths, within: 10)

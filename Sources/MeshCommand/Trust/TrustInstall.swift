@@ -72,10 +72,10 @@ struct TrustInstall: Command {
                 fix: "create and sign a new request")
         }
         let root = given.issuer.issuerKeyID.hex
-        // Peers that trust the current roots may have to learn of this root first.
+        // Check whether this root is already trusted here, because peers that trust the current roots may still have to learn of it.
         let isKnown = current?.roots.contains { $0.signingKey.keyID == given.issuer.issuerKeyID } == true
         let instances = try Instance.all(in: paths)
-        // If the bundle has a single root, older bundles may contain it too.
+        // If the trust bundle has a single root, accept peers with any bundle number, because older bundles may contain that root too.
         let since = current.map { $0.roster.founding.count > 1 ? $0.sequence : 0 } ?? 0
         if isKnown,
             let answer = try rehearsal.refusal("install", .issuer(root, bundle: since), instances)
@@ -123,9 +123,10 @@ struct TrustInstall: Command {
         return answer
     }
 
-    /// Signs again whatever depends on a departing root, if this host's keys are certified by a root that stays.
+    /// Signs again the policy and deployment orders that depend on a removed root, if this host's keys are certified by a
+    /// remaining root.
     ///
-    /// - Returns: a note about what can't be taken over here.
+    /// - Returns: a note about the workloads that couldn't be signed again here.
     private func signAgain(under bundle: TrustBundle, _ paths: MeshPaths) throws(CommandError) -> String {
         func isEnding(_ certificate: Certificate) -> Bool {
             bundle.root(of: certificate) == nil
@@ -155,7 +156,7 @@ struct TrustInstall: Command {
         try rehearsal.refusal("install", .roots(bundle.roots.map { $0.signingKey.keyID.hex }), instances)
     }
 
-    /// The key that the request was made with; at a renewal, the issuer's own.
+    /// Returns the private key of the pending certificate request, or the issuer's existing key for a renewal.
     private func requestedKey(_ paths: MeshPaths) throws(CommandError) -> SecretBytes {
         for file in [paths.requestedKeyFile, paths.issuerKeyFile] where FileStatus(file) != nil {
             return try KeyFiles.key(file)

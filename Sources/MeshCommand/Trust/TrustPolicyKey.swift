@@ -59,7 +59,7 @@ struct TrustPolicyKey: Command {
         try KeyFiles.replace(paths.policyCertificateFile, certificate.encoded)
     }
 
-    /// The root's key, where it is named or lies here.
+    /// Returns the root's key from `--root` or from this host, or nil if neither has it.
     private func rootKey(_ files: TrustFiles, _ paths: MeshPaths) throws(CommandError) -> SigningKeyPair? {
         let path: String
         if let directory {

@@ -49,7 +49,8 @@ struct TrustRequestCommand: Command {
                 """)
     }
 
-    /// This host's issuer key, by which the root's host recognizes it and keeps renewing it. A removed host needs a new key.
+    /// Returns this host's existing issuer key, by which the host with the root recognizes it and keeps renewing it. Returns nil
+    /// if a new key is needed, as for a removed host.
     private static func ownKey(_ paths: MeshPaths) throws(CommandError) -> SecretBytes? {
         guard let files = try TrustFiles(paths), !files.hasRootKey, let issuer = files.issuer,
             FileStatus(paths.issuerKeyFile) != nil,

@@ -33,7 +33,7 @@ struct RotationOptions: ParsableArguments {
     var paths: MeshPaths { rehearsal.paths }
     var isLocal: Bool { directory == nil }
 
-    /// The directory with the root's key and the bundle.
+    /// Returns the directory that holds the root's key and the trust bundle.
     func root() throws(CommandError) -> RootDirectory {
         let root = RootDirectory(path: directory ?? paths.trustDirectory)
         guard FileStatus(root.rootKeyFile) != nil else {
@@ -45,18 +45,19 @@ struct RotationOptions: ParsableArguments {
         return root
     }
 
-    /// If the root is kept elsewhere, the workloads here aren't affected.
+    /// Checks a rotation stage against the local workloads. None is checked if the root is stored elsewhere, because they aren't
+    /// affected then.
     func rehearse(_ stage: String, _ change: RotationDryRun.Change) throws(CommandError) -> CommandOutput? {
         try rehearsal.refusal(stage, change, isLocal ? try Instance.all(in: paths) : [])
     }
 
-    /// Signs again whatever depends on a departing root, with keys that these roots certify.
+    /// Signs again the policy and deployment orders that depend on a root being removed, using keys certified by `roots`.
     func signAgain(under roots: [Certificate]) throws {
         guard let files = try TrustFiles(paths) else { return }
         func isEnding(_ certificate: Certificate) -> Bool {
             !roots.contains { certificate.isSigned(by: $0.signingKey) }
         }
-        // This host's own keys go on, by the new root.
+        // Certify this host's own keys again with the new root.
         if let key = try OperatorKey.own(paths), isEnding(key.certificate) {
             let root = SigningKeyPair(seed: try KeyFiles.key(paths.rootKeyFile))
             _ = try OperatorKey.make(
@@ -79,7 +80,7 @@ struct RotationOptions: ParsableArguments {
     }
 }
 
-/// Options for a change that could cut workloads which run here.
+/// Options for a trust change that could disconnect workloads running on this host.
 struct DryRunOptions: ParsableArguments {
     @Flag(
         name: [.customLong("rehearse"), .customLong("dry-run")],
@@ -90,7 +91,8 @@ struct DryRunOptions: ParsableArguments {
 
     var paths: MeshPaths { report.directories.paths }
 
-    /// - Returns: the report of a refused stage, or of a rehearsal; nil where the stage may begin.
+    /// Checks whether a change would disconnect workloads. Returns the report for a dry run or a rejected stage, or nil if the
+    /// stage may proceed.
     func refusal(
         _ stage: String, _ change: RotationDryRun.Change, _ instances: [Instance]
     ) throws(CommandError) -> CommandOutput? {
@@ -113,11 +115,12 @@ struct DryRunOptions: ParsableArguments {
         return CommandOutput(text: rehearsal.text(stage), exitCode: exitCode, warning: refusal)
     }
 
-    /// Has the workloads renew, and says what was done.
+    /// Makes the instances renew their certificates, and returns a report of the completed stage.
     func renew(
         _ instances: [Instance], _ stage: String, _ what: String, _ bundle: TrustBundle
     ) throws(CommandError) -> CommandOutput {
-        // A node without workloads would hear of the bundle with the next one.
+        // Contact the node so that it notices the new trust bundle. Without workloads, it would otherwise do so only when the
+        // next one starts.
         if let node = try NodeQuery(paths) {
             node.send(.status)
             _ = node.receive(within: 5)
@@ -163,7 +166,7 @@ extension RootDirectory {
         SigningKeyPair(seed: try KeyFiles.key(file))
     }
 
-    /// The bundle that follows, put in place; beside the root's directory also as the file for hosts.
+    /// Replaces the trust bundle. If `hosts` is given, also writes the bundle to that path, for installation on other hosts.
     func replaceBundle(_ bundle: TrustBundle, for hosts: String?) throws(CommandError) {
         if let hosts { try KeyFiles.create(hosts, bundle.encoded) }
         try KeyFiles.replace(bundleFile, bundle.encoded)

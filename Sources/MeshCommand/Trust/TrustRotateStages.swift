@@ -80,7 +80,7 @@ struct TrustRotateSign: Command {
         {
             return answer
         }
-        // Done before, where a former attempt was cut short after it.
+        // The key files may already have been swapped by an earlier attempt that was interrupted afterwards.
         let isSwapped = try root.key(root.rootKeyFile).publicKey == newest.signingKey
         let key = try root.key(isSwapped ? root.rootKeyFile : root.nextKeyFile)
         guard key.publicKey == newest.signingKey else {
@@ -143,12 +143,12 @@ struct TrustRotateRemove: Command {
                 "cannot remove the old root certificate: the hosts' issuers are still signed by the old root",
                 fix: "run mesh trust rotate sign first")
         }
-        // The roots of other managers stay.
+        // Keep the newest root, and the roots of other managers.
         let staying = bundle.roots.filter { $0 == newest || !bundle.roster.founding.contains($0) }
         if let answer = try options.rehearse("remove", .roots(staying.map { $0.signingKey.keyID.hex })) {
             return answer
         }
-        // Other operators may have signed under the old one meanwhile.
+        // Sign again, because other operators may have signed under the old root since the previous stage.
         if options.isLocal { try options.signAgain(under: staying) }
         let following: TrustBundle
         do { following = try bundle.following(roots: [newest]) } catch {

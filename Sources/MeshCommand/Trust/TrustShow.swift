@@ -61,7 +61,7 @@ struct TrustShow: Command {
         } else {
             facts.add(["issuer", "none that this user can read"])
         }
-        // The facts table has no titles, so its header is just a newline.
+        // Drop the header, which is only a newline because the columns have no titles.
         return String(facts.text.dropFirst())
     }
 

@@ -1,4 +1,4 @@
-// Leads the hosts through an upgrade, one at a time. This host goes first, so that a bad release reaches no other.
+// Upgrades the domain's hosts one at a time. This host goes first, so that a bad release reaches no other host.
 
 import Agent
 import AgentLogic
@@ -14,7 +14,7 @@ import SystemIO
 import Workloads
 
 final class DomainUpgrade {
-    /// A host may be silent for so long while its node and its runner start again.
+    /// How long a host may be unresponsive while its node and its runner restart.
     private static let silenceMilliseconds = 120_000
 
     private let request: UpgradeRequest
@@ -22,16 +22,16 @@ final class DomainUpgrade {
     private let paths: MeshPaths
     private let own: String
     private var hosts: [String] = []
-    /// Made before this host's executables change, and used to the end.
+    /// The socket for calling other hosts. It is opened before this host's executables are replaced, and used for the whole upgrade.
     private var socket: HostSocket?
-    /// The hosts that have something to do, with the files that they need.
+    /// The hosts that need upgrading, with the release files that each needs.
     private var due: [(host: String, files: [ReleaseFile])] = []
-    /// About hosts that are left out.
+    /// Messages about hosts that are skipped.
     private(set) var notes: [String] = []
     private var staying = 0
     private var plans: [JSON] = []
     private var done: [String] = []
-    /// Prints nothing on its way.
+    /// Whether to suppress progress output.
     var isQuiet = false
 
     var json: JSON {
@@ -51,7 +51,7 @@ final class DomainUpgrade {
         self.paths = paths
         own = ImageHost.ownName(paths) ?? ownHostName()
         let members = options.local ? [] : ((try? NodeQuery.hosts(paths)) ?? []).filter { !$0.isOwn }
-        // A runner may just have started again.
+        // Wait until the reachable hosts appear as alive, because a runner may have just restarted.
         _ = waitUntil(seconds: 10) {
             let heard = ((try? DomainHosts.running(paths)?.all()) ?? []).filter(\.isAlive).map(
                 \.hostStatus.host)
@@ -125,7 +125,7 @@ final class DomainUpgrade {
         try print("upgraded: \(done.sorted().joined(separator: ", "))")
     }
 
-    /// - Returns: how many leaders it has left.
+    /// Upgrades one host. Returns the number of strong state leaders on it that haven't been upgraded yet.
     private func upgrade(_ host: String, files: [ReleaseFile], takesLeaders: Bool) throws -> Int {
         var request = request
         request.id = "\(WallTime.current())-\(getpid())"
@@ -140,7 +140,7 @@ final class DomainUpgrade {
         }
     }
 
-    /// - Returns: its last report.
+    /// Prints a host's upgrade progress until it finishes, and returns its final report.
     private func follow(_ host: String, _ first: UpgradeRequest) throws -> JSON {
         var (request, heardAt) = (first, MonotonicTime.awakeMilliseconds())
         var end: JSON?
@@ -168,7 +168,7 @@ final class DomainUpgrade {
         }
         _ = socket.launch.drainStandardError()
         let link = try HostLink(try socket.dial(host, milliseconds: 60_000, insists: true), to: host, paths)
-        // Heartbeats pause while a runner starts again.
+        // Disable the liveness check, because heartbeats pause while a runner restarts.
         link.stopWatchingPeer()
         try link.send(.query(HostQuery(kind: .upgrade, details: request.json).encoded))
         var unsent = request.step == .receive ? request.files.count : 0

@@ -1,4 +1,4 @@
-// The other host on which `mesh exec` or `mesh run` starts its program.
+// The remote host on which `mesh exec` or `mesh run` starts its program.
 
 import AgentLogic
 import HostClient
@@ -12,14 +12,15 @@ import Workloads
 struct ProgramTarget {
     let host: String
     let workload: String
-    /// As that host's `mesh exec` takes it.
+    /// The instance's name, in the form that `mesh exec` accepts on that host.
     let instance: String
-    /// Whether the host can take an `InputOffer`.
+    /// Whether the host reports when the program reads its input, which an `InputOffer` requires.
     var reportsReads: Bool = false
 }
 
 extension ProgramTarget {
-    /// Returns nil if this host handles the name: a current instance runs here, or none runs anywhere.
+    /// Finds the remote instance that `name` refers to. Returns nil if this host should handle the name, because a current
+    /// instance runs here or none runs anywhere.
     init?(toEnter name: String, _ options: ViewOptions, _ paths: MeshPaths) throws {
         if options.host == nil, let local = try? Instance.named(name, in: paths),
             options.local || !ProgramTarget.isReplaced(local, calledBy: name, paths)
@@ -34,7 +35,8 @@ extension ProgramTarget {
                 fix: "use one of: \(meant.map(\.description).joined(separator: ", "))")
         }
         guard let workload = meant.first else {
-            // The instance may have been started by hand, or be named by its id.
+            // No managed workload matches, so query the other hosts: the instance may have been started manually, or be named by
+            // its id.
             view.choose(for: [])
             let reports = try view.gatherOthers(HostQuery(kind: .status, name: name))
             guard let (host, report) = reports.first(where: { !$0.report["instances"].list.isEmpty }) else {
@@ -69,8 +71,8 @@ extension ProgramTarget {
         )
     }
 
-    /// Whether another host runs the newest version of each local instance. A replaced instance keeps running for a moment after
-    /// `mesh up` has returned, and a command such as a migration must not run in it.
+    /// Returns whether another host runs the newest version of each local instance. A replaced instance keeps running briefly
+    /// after `mesh up` returns, and a command such as a migration must not run in it.
     private static func isReplaced(_ local: [Instance], calledBy name: String, _ paths: MeshPaths) -> Bool {
         guard let workload = local.first.flatMap({ try? WorkloadName(argument: $0.workload) }),
             [workload.name, workload.description].contains(MeshNames.dashed(InstanceName(name).workload)),
@@ -106,7 +108,7 @@ extension ProgramTarget {
         }
     }
 
-    /// Where `--host` names another one, this host mustn't stand in for it.
+    /// Throws if `--host` names another host, because this host must not be used in its place.
     private static func refuse(unless view: DomainView, _ name: String) throws(CommandError) {
         StandardError.write(view.warning)
         guard view.includesOwn else {

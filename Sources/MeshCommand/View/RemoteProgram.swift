@@ -1,4 +1,5 @@
-// A program on another host, from this side: its streams, its signals and its end pass over the hosts' link.
+// The client side of a program that runs on another host. Its streams, signals and exit status are relayed over the link between
+// the hosts.
 
 import CLinuxShims
 import Glibc
@@ -13,11 +14,11 @@ struct RemoteProgram {
     private let terminal: CallersTerminal?
     private let signals: Int32
     private var hasInput: Bool
-    /// Nil once the program has read.
+    /// The pending offer of standard input, which is consumed only if the program reads it. Nil once the program has read.
     private var offer: InputOffer?
     private var credit = ProgramFrame.window
 
-    /// Ends this process as the program ends.
+    /// Runs the program on `target`, and exits this process with the program's exit status.
     static func run(
         _ kind: HostQuery.Kind, _ order: ProgramOrder, spec: WorkloadSpec? = nil, isInteractive: Bool,
         offer given: InputOffer? = nil,
@@ -67,13 +68,14 @@ struct RemoteProgram {
                     return status
                 }
             }
-            // A failure to send shows in the reading, behind the program's end.
+            // Send errors are ignored here. A broken link is detected when reading, after the program's exit status if that has
+            // arrived.
             if polled[1].isReady { passSignals() }
             if polled[2].isReady { passInput() }
         }
     }
 
-    /// Seconds without heartbeats; a shell outlives a short cut.
+    /// The number of seconds without heartbeats before giving up, so that a shell survives a brief network outage.
     private static let missesMaximum = 10
 
     private mutating func take(_ frame: [UInt8]) throws(CommandError) -> Int32? {
@@ -97,7 +99,7 @@ struct RemoteProgram {
         try? link.send(.bytes(ProgramFrame.input.with(bytes)))
     }
 
-    /// Empty at the end of the input; nil if nothing has arrived.
+    /// Reads from standard input. Returns an empty array at end of input, and nil if no data is available yet.
     private static func readInput() -> [UInt8]? {
         var buffer = [UInt8](repeating: 0, count: ProgramFrame.inputBytes)
         let count = read(STDIN_FILENO, &buffer, buffer.count)

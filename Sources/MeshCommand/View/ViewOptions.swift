@@ -16,6 +16,6 @@ struct ViewOptions: ParsableArguments {
 }
 
 extension DomainView {
-    /// For long-running commands.
+    /// Prints the pending warning to standard error immediately, for long-running commands.
     mutating func tellWarning() { StandardError.write(takeWarning()) }
 }

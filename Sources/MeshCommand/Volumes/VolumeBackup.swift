@@ -52,7 +52,7 @@ struct VolumeBackup: Command {
         }
         let volume = try ManagedVolume.named(self.volume, in: paths)
         guard let file else { return try backUp(volume, paths) }
-        // The archive is renamed into place, which would replace a device, a pipe or /dev/stdout.
+        // Require a regular file, because the archive is renamed into place, which would replace a device, a pipe or /dev/stdout.
         if let status = FileStatus(file), !status.isRegular || FilePath.directory(of: file) == "/dev" {
             throw CommandError("\(file) is not a regular file", fix: "specify a file's name", exitCode: 64)
         }
@@ -91,7 +91,7 @@ struct VolumeBackup: Command {
         return VolumeOutcome(volume, "is backed up").answer(json: options.json)
     }
 
-    /// - Returns: false where a file has changed meanwhile.
+    /// Writes the volume's tar archive. Returns false if a file changed while it was being read.
     private func pack(_ volume: ManagedVolume, from moment: PointInTimeVolumes, into file: String) throws
         -> Bool
     {

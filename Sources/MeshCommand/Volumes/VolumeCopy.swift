@@ -46,8 +46,8 @@ struct VolumeCopy: Command {
             exitCode: problems.isEmpty ? 0 : 1, warning: problems)
     }
 
-    /// Waits until a host with a copy has the group's images. The host also fetches them in the background, but a user may
-    /// switch the home off right after this command. Only an operator can make the request.
+    /// Waits until a host with a copy has the group's images. That host also fetches them in the background, but a user may shut
+    /// down the home host right after this command. Only an operator can make the request.
     ///
     /// - Returns: an error message if the host isn't ready to run the group.
     private func prepare(_ host: String, for group: VolumeGroup, _ hosts: DomainHosts) -> String? {

@@ -89,7 +89,7 @@ struct VolumeEdits: Command {
 
     private func relativePath(_ file: String, in bind: MovedBind) throws(CommandError) -> String {
         let typed: String = MountRoles.whole(file, in: FilePath.resolved("."))
-        // The file itself may be a link, which is delivered as a link.
+        // Resolve only the parent directory, because the file itself may be a symbolic link, which is delivered as a link.
         let path: String =
             FilePath.resolved(FilePath.directory(of: typed)) + "/" + (typed.split(separator: "/").last ?? "")
         let root: String = FilePath.resolved(bind.directory)

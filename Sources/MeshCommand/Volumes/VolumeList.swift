@@ -27,9 +27,9 @@ struct VolumeList: Command {
         let host: String
         var users: [String]
         var bytes: Int?
-        /// Nil on another host.
+        /// The volume's directory, or nil if the volume is on another host.
         var directory: String?
-        /// The user's directory that it stands for, on its host.
+        /// The user's bind mount directory that the volume refers to, on the volume's host.
         var location: String?
     }
 
@@ -40,7 +40,7 @@ struct VolumeList: Command {
         let hosts = try domain?.all() ?? []
         let groups = try domain?.groups() ?? []
         let own = ImageHost.ownName(paths) ?? ""
-        // This host's own records are newer than its status.
+        // Read this host's volume records directly, because they are newer than its host status.
         let held: [(host: String, record: VolumeRecord)] =
             VolumeRecords(paths: paths).all.map { (own, $0) }
             + hosts.filter { $0.hostStatus.host != own }.flatMap { host in
@@ -126,7 +126,7 @@ struct VolumeList: Command {
                         location: location?.isEmpty == false ? location : nil))
             }
         }
-        // Volumes and copies of a service that was removed.
+        // Add the volumes and copies left by removed services.
         for status in hosts.map(\.hostStatus) where status.host != own {
             for volume in status.volumes.sorted()
             where status.details.lineages?[volume] != nil
