@@ -21,7 +21,7 @@ import Volumes
 import Workloads
 
 final class HostAgent {
-    /// A hidden subcommand.
+    /// The name of the hidden subcommand that runs the agent.
     static let subcommand = "host-agent"
     /// The minimum interval between routine reconciliations.
     private static let minimumIntervalMilliseconds = 2_000
@@ -77,7 +77,7 @@ final class HostAgent {
             if watch?.isOpen != true { watch = RevisionWatch(paths) }
             _ = socket?.launch.drainStandardError()
             caller.releaseIfStale()
-            // The host has left its domain.
+            // Exit if the host has left its domain.
             if socket != nil, ImageHost.ownName(paths) != host { return }
             do { try reconcile() } catch {
                 HostAgent.log("volumes", error)
@@ -159,7 +159,7 @@ final class HostAgent {
     private func reconcile() throws {
         let paths: MeshPaths = paths
         let ownName = ImageHost.ownName(paths)
-        // The domain is looked up once. If it appeared between two lookups, the snapshots of its groups would seem unused.
+        // Look the domain up only once, because if it appeared between two lookups, the snapshots of its groups would seem unused.
         let domain: DomainHosts? = ownName == nil ? nil : DomainHosts.ofVolumes(paths)
         let groups: [VolumeGroup] = try VolumeGroup.local(paths) + (domain?.groups() ?? [])
         let hasSites = SiteAgent.isNeeded(paths)

@@ -1,11 +1,11 @@
-// Decides when a backup is due, which backup of a volume is the newest, and which ones may be forgotten.
+// Decides when a backup is due, which backup of a volume is the newest, and which backups may be pruned.
 //
 // Theory of operation
 //
-//   Time alone tells neither. A former home that is cut off goes on making backups, and a service that began again without data
-//   would push the good ones out. So each backup has a tag for each volume, with its id and epoch. Epochs begin again in a new
-//   domain, and the tag therefore also counts the ids in the order in which the repository has met them. It counts
-//   the backups too, since one may have been made by a clock that was months ahead.
+//   Timestamps alone aren't enough. A partitioned previous home host continues to make backups, and a service that restarted
+//   without data would displace the good ones. So each backup has a tag per volume, with the volume's lineage ID and epoch.
+//   Epochs restart in a new domain, so the tag also numbers the IDs in the order in which the repository first saw them.
+//   It numbers the backups too, because one may have been made with a clock that was months ahead.
 
 import Placement
 import Primitives
@@ -23,16 +23,16 @@ package struct BackupRules {
             self.tags = tags
         }
 
-        /// As `NAMESPACE/NAME`. Earlier releases, too, take no tag without a slash for a volume.
+        /// The backup's volumes, as `NAMESPACE/NAME`. Only tags with a slash name volumes, also for earlier releases.
         package var volumes: [String] { tags.filter { $0.utf8.contains(UInt8(ascii: "/")) } }
     }
 
     /// The backup that a user asks for.
     package enum Choice: Hashable, Sendable {
         case newest
-        /// The beginning of an id.
+        /// The backup whose ID starts with this prefix.
         case id(String)
-        /// The newest data that was backed up until then, in seconds since 1970.
+        /// The backup with the newest data among those made up to this time, in seconds since 1970.
         case time(Int)
         /// The backup from the same round as another group's backup of that time, or else the last one before it.
         case round(Int)
@@ -49,17 +49,18 @@ package struct BackupRules {
         }
     }
 
-    /// The groups of a project start their backups at the same time, but may have to wait for each other.
+    /// The time within which backups belong to the same round. A project's groups start their backups together, but may have to
+    /// wait for each other.
     private static let roundSeconds: Int = 600
 
     package let backups: [Backup]
 
-    /// - Parameter backups: in the order of their times.
+    /// - Parameter backups: sorted by time.
     package init(_ backups: [Backup]) { self.backups = backups }
 
-    /// The first backup is owed at once, so that a wrong destination or password shows early.
+    /// Returns whether a backup is due. The first one is due immediately, so that a wrong destination or password is noticed early.
     ///
-    /// - Parameter offset: that of the host's time zone at a moment, in seconds.
+    /// - Parameter offset: returns the UTC offset of the host's time zone at a given time, in seconds.
     package static func isOwed(
         _ settings: [BackupSettings], after last: VolumeRecord.Backups, at now: WallTime,
         offset: @escaping @Sendable (Int64) -> Int64
@@ -75,10 +76,10 @@ package struct BackupRules {
         }
     }
 
-    /// The backup with the newest data.
+    /// Returns the backup with the newest data of `volume`.
     package func newest(of volume: String) -> Backup? { ranked(volume).last?.backup }
 
-    /// Nil if no backup of the volume matches, or if an id matches several.
+    /// Returns the chosen backup of a volume, or nil if none matches or an ID prefix matches several.
     package func backup(of volume: String, _ choice: Choice) -> Backup? {
         switch choice {
         case .newest: return newest(of: volume)
@@ -96,7 +97,8 @@ package struct BackupRules {
         }
     }
 
-    /// The backups that restore these volumes, each with one of its volumes. No volume is in two of them, and later backups win.
+    /// Returns the backups that restore these volumes, each paired with one of its volumes. No volume is in two of them, and
+    /// later backups take precedence.
     package func backups(of volumes: [String], _ choice: Choice) -> [(volume: String, backup: Backup)] {
         let found: [(volume: String, backup: Backup)] = volumes.sorted().compactMap { volume in
             backup(of: volume, choice).map { (volume, $0) }
@@ -109,7 +111,7 @@ package struct BackupRules {
         }
     }
 
-    /// The backup that was made last.
+    /// Returns the backup of `volume` that was made last.
     package func last(of volume: String) -> Backup? {
         let all: [(backup: Backup, rank: Rank)] = ranked(volume)
         let highest: UInt64? = all.map(\.rank.number).max()
@@ -117,14 +119,15 @@ package struct BackupRules {
         return backups.last(where: latest.contains)
     }
 
-    /// The tags of a new backup, such as `shop/data` and `lineage=data:ID:GENERATION:EPOCH`.
+    /// Returns the tags for a new backup, such as `shop/data` and `lineage=data:ID:GENERATION:EPOCH:NUMBER`.
     package func tags(of volumes: [String], _ lineages: [String: Lineage]) -> [String] {
         volumes
             + volumes.compactMap { volume in
                 guard let lineage = lineages[volume] else { return nil }
                 let ranks: [Rank] = ranked(volume).map(\.rank)
                 let (own, top): (Rank?, Rank) = (ranks.last { $0.id == lineage.id }, ranks.last ?? Rank())
-                // An id that was given up and has come back, as by a restore of its copy, has an epoch above both.
+                // A lineage ID that was abandoned and has returned, for example by restoring its copy, has an epoch above both
+                // its own last one and the newest ID's.
                 let isBack: Bool =
                     top.id != lineage.id && lineage.point.epoch > max(top.epoch, own?.epoch ?? 0)
                 let generation: UInt64 = (isBack ? nil : own?.generation) ?? top.generation + 1
@@ -134,7 +137,8 @@ package struct BackupRules {
             }
     }
 
-    /// The backups of these volumes beyond the newest ones. Those of other ids, of later epochs, and with further volumes stay.
+    /// Returns the backups of these volumes that are older than the newest `count`. Backups with another lineage ID, a later
+    /// epoch, or additional volumes are retained.
     package func expired(of volumes: [String], _ lineages: [String: Lineage], keeping count: Int) -> [Backup]
     {
         var own: [Backup] = backups.filter { Set($0.volumes) == Set(volumes) }
@@ -150,7 +154,8 @@ package struct BackupRules {
         "lineage=\(volume.split(separator: "/").last ?? ""):"
     }
 
-    /// A volume's backups, the newest data last. One of an earlier release has no tag, and continues those around it.
+    /// Returns a volume's backups, with the newest data last. A backup of an earlier release has no lineage tag, and takes the
+    /// rank of the backups around it.
     private func ranked(_ volume: String) -> [(backup: Backup, rank: Rank)] {
         let prefix: String = BackupRules.prefix(volume)
         func rank(_ backup: Backup) -> Rank? {

@@ -1,31 +1,35 @@
-// Decides which data may be overwritten or deleted: an ancestor of data that is on another disk. All else is set aside.
+// Decides which volume data may be overwritten or deleted: only an ancestor of data that is on another disk. Anything else is set
+// aside.
 
 import Orders
 import Placement
 
 package enum CopyRules {
     package enum Verdict: Hashable, Sendable {
-        /// The copy is an ancestor, and may be overwritten.
+        /// The stored copy is an ancestor of the offered snapshot, and may be overwritten.
         case replace
-        /// The copy has writes that the offer lacks.
+        /// The stored copy has writes that the offered snapshot lacks.
         case setAside
-        /// The offer comes from a former home, or has no lineage to compare.
+        /// The offered snapshot comes from a previous home host, or has no lineage to compare.
         case refuse
     }
 
+    /// Decides what happens to a stored copy when a new snapshot is offered.
+    ///
     /// - Parameter held: this host's copy of any of the offer's volumes.
     package static func verdict(on offer: VolumeRecord, over held: VolumeRecord) -> Verdict {
         guard held.epoch <= offer.epoch else { return .refuse }
         var verdict = Verdict.replace
         for (volume, own) in held.lineages where offer.volumes.contains(volume) {
             guard let offered = offer.lineages[volume] else { return .refuse }
-            // Each offer has a new point, so a copy descends from one only if PostgreSQL's log has overtaken the snapshot.
+            // Also replace a copy that descends from the offer. Each offer has a new lineage point, so that happens only if
+            // PostgreSQL's log has overtaken the snapshot.
             if !offered.descends(from: own), !own.descends(from: offered) { verdict = .setAside }
         }
         return verdict
     }
 
-    /// Whether a record names the same home, epoch and points as the copy's.
+    /// Returns whether a record has the same source host, epoch and lineage points as the stored copy.
     package static func isSame(_ record: VolumeRecord, as held: VolumeRecord) -> Bool {
         record.source == held.source && record.epoch == held.epoch
             && record.lineages.count == held.lineages.count
@@ -34,13 +38,14 @@ package enum CopyRules {
             }
     }
 
-    /// The lineages of a copy that has taken an offer: the later ones, since the log goes on during a transfer.
+    /// Returns the lineages of a copy after it has received a snapshot: the later of the two for each volume, because log
+    /// shipping continues during a transfer.
     package static func lineages(after offer: [String: Lineage], over held: [String: Lineage])
         -> [String: Lineage]
     {
         Dictionary(
             uniqueKeysWithValues: offer.map { volume, offered in
-                // A long transfer's point has left the history of the log by now.
+                // Compare the points directly, because after a long transfer the offer's point is no longer in the lineage's history.
                 guard let own = held[volume], own.id == offered.id,
                     offered.point.isLower(than: own.point)
                 else { return (volume, offered) }
@@ -48,14 +53,14 @@ package enum CopyRules {
             })
     }
 
-    /// Whether some instances may be deleted.
+    /// Returns whether local data may be deleted, because another host has a descendant of each volume.
     ///
-    /// - Parameter others: as the host that has them says over a link. A status never lets anything be deleted.
+    /// - Parameter others: the lineages as that host reported them over a link. A host status never justifies a deletion.
     package static func mayDelete(_ own: [String: Lineage], beside others: [String: Lineage]) -> Bool {
         own.allSatisfy { others[$0.key]?.descends(from: $0.value) == true }
     }
 
-    /// Whether a copy from the time when its service had other volumes is of no more use beside this host's other copies.
+    /// Returns whether a copy from the time when its service had different volumes is made redundant by this host's other copies.
     package static func isSuperseded(
         _ older: VolumeRecord, by offer: VolumeRecord, among copies: [VolumeRecord], _ groups: [VolumeGroup]
     ) -> Bool {
@@ -67,8 +72,8 @@ package enum CopyRules {
         }
     }
 
-    /// The volumes of a copy that no service mounts any more, and that have no other copy on this host. They keep their copy for
-    /// as long as their home has them, as they do after `mesh down`.
+    /// Returns the volumes of a copy that no service mounts any more, and that have no other copy on this host. Their copy is
+    /// retained for as long as their home host has them, as it does after `mesh down`.
     package static func departedVolumes(
         of copy: VolumeRecord, among copies: [VolumeRecord], _ view: VolumeView
     )
@@ -81,12 +86,12 @@ package enum CopyRules {
         }
     }
 
-    /// Whether a copy that is of no more use may be deleted. Volumes that have left their group need a descendant, too.
+    /// Returns whether a superseded copy may be deleted. Volumes that have left their group must also have a descendant somewhere.
     ///
     /// - Parameters:
-    ///   - offered: the lineages of the group's present volumes.
-    ///   - copies: all of this host.
-    ///   - atHome: asks the home for the lineages of all its volumes.
+    ///   - offered: the lineages of the group's current volumes.
+    ///   - copies: all copies on this host.
+    ///   - atHome: requests the lineages of all its volumes from the home host.
     package static func mayDelete(
         _ copy: VolumeRecord, after offered: [String: Lineage], among copies: [VolumeRecord],
         atHome: () throws -> [String: Lineage]

@@ -1,4 +1,4 @@
-// Decides which backups on record protect a group. The schedule, the check and the forecast all go by it.
+// Decides which recorded backups protect a volume group. The schedule, `mesh check` and the loss forecast all use these rules.
 
 import Identity
 import Placement
@@ -6,25 +6,26 @@ import Primitives
 import Workloads
 
 extension BackupSettings {
-    /// A hash that names a key and doesn't give it away.
+    /// Returns a hash that identifies a backup key without revealing it.
     package static func id(ofKey text: String) -> String {
         BLAKE2b.hash(Array("mesh backup key \(text)".utf8)).prefix(12).hex
     }
 
-    /// The id of the file's password, or of the key that mesh keeps.
+    /// The ID of the configured password, or else of the key that mesh manages.
     package var usedKeyID: String { password.isEmpty ? keyID : BackupSettings.id(ofKey: password) }
 }
 
 extension VolumeRecord {
-    /// A short name for some texts, in whatever order.
+    /// Returns a short hash of `texts` that is independent of their order.
     package static func key(of texts: [String]) -> String {
         SHA256.hash(Array(texts.sorted().joined(separator: " ").utf8)).prefix(8).hex
     }
 }
 
 extension VolumeRecord.Backups {
-    /// Backups at another destination, or under another key, don't count. A host that may not run the service can't compare
-    /// them, since the location is sealed, and so takes the home's word.
+    /// Returns these backups if they were made at the configured destination with the configured key, and otherwise an empty
+    /// record. A host that may not run the service can't compare the location, which is encrypted, and so trusts the home host's
+    /// record.
     package func counting(for settings: BackupSettings) -> VolumeRecord.Backups {
         guard [UInt8](hex: location) != nil else { return self }
         var fresh = VolumeRecord.Backups()
@@ -34,20 +35,20 @@ extension VolumeRecord.Backups {
 }
 
 extension VolumeGroup {
-    /// The settings of all members that ask for backups. The first names the destination and the key for the volumes of all.
+    /// The backup settings of all members that have any. The first determines the destination and the key for all volumes.
     package var backups: [BackupSettings] { members.compactMap(\.spec.placement.data.backup) }
 
-    /// When the volume's last backup at the present destination was made, in seconds since 1970; 0 without one.
+    /// Returns when the volume's last backup at the current destination was made, in seconds since 1970, or 0 if there is none.
     func backupTime(of record: VolumeRecord?) -> UInt64 {
         backups.first.flatMap { record?.backups.counting(for: $0).time } ?? 0
     }
 
-    /// The same, including the backups that a former home has made.
+    /// Like `backupTime`, but includes the backups that a previous home host has made.
     func restorableTime(of record: VolumeRecord?) -> UInt64 {
         backups.first.flatMap { record?.backups.counting(for: $0) }.map { max($0.time, $0.formerTime) } ?? 0
     }
 
-    /// The volumes with data that are in no backup at the present destination, such as one that was added since the last.
+    /// Returns the data volumes that are in no backup at the current destination, such as one that was added since the last backup.
     package func volumesWithoutBackup(_ record: (String) -> VolumeRecord?) -> [String] {
         backups.isEmpty ? [] : dataVolumes.filter { backupTime(of: record($0)) == 0 }
     }

@@ -1,6 +1,6 @@
 import Identity
 
-/// The data that `mesh compose down` or `rm` gives up on one host. Volumes are given as `NAMESPACE/NAME`.
+/// The data that `mesh compose down` or `rm` discards on one host. Volumes are named as `NAMESPACE/NAME`.
 package struct DataDiscard: Hashable, Sendable {
     /// The services that the data belongs to. The caller needs an operator's key for them.
     package var owners: [WorkloadName]
@@ -8,7 +8,7 @@ package struct DataDiscard: Hashable, Sendable {
     package var removedVolumes: [String] = []
     /// Volumes that are renamed, so that the next start has empty ones.
     package var retiredVolumes: [String] = []
-    /// Whether the volumes that the owners' images declare, and that each instance has for itself, are deleted.
+    /// Whether the per-instance volumes that the owners' images declare are deleted.
     package var removesImageVolumes: Bool = false
     /// The owners whose replicated state is deleted.
     package var removedStates: [WorkloadName] = []

@@ -3,7 +3,7 @@
 import Workloads
 
 package enum DataGuess {
-    /// Directories of these names hold no data, wherever they are.
+    /// The names of directories that are assumed to hold no data, at any depth.
     package static let skippedNames: Set<String> = [
         "tmp", "temp", "cache", ".cache", "caches", "log", "logs", "sessions", "__pycache__", "node_modules",
         ".npm",
@@ -26,12 +26,12 @@ package enum DataGuess {
     private static let dataNames: Set<Substring> = [
         "data", "db", "upload", "uploads", "media", "storage", "attachments",
     ]
-    /// So many bytes of any other files in one directory count as data too.
+    /// The total size from which any other files in one directory are also treated as data.
     private static let largeBytes: Int = 1 << 20
 
-    /// The outermost directories with data, and their sizes.
+    /// Returns the outermost directories that appear to hold data, and their sizes.
     ///
-    /// - Parameter files: with their paths inside the container.
+    /// - Parameter files: the changed files, with their paths inside the container.
     package static func directories(of files: [(path: String, bytes: Int)]) -> [(
         directory: String, bytes: Int
     )] {
@@ -51,7 +51,7 @@ package enum DataGuess {
             if depth != nil || databaseEndings.contains(where: path.hasSuffix) { likely.insert(directory) }
         }
         var found: [(directory: String, bytes: Int)] = []
-        // With a slash at its end, each directory sorts right before those inside it.
+        // Append a slash for sorting, so that each directory comes directly before its subdirectories.
         for (directory, bytes) in sizes.sorted(by: { $0.key + "/" < $1.key + "/" }) {
             if let last = found.last, last.directory != "/", directory.isWithin(path: last.directory) {
                 found[found.count - 1].bytes += bytes

@@ -1,8 +1,9 @@
-// Chooses the home of a workload that must never run twice. Its order names one host, so that no other takes over by itself.
+// Chooses the home host of a workload that must never run twice. Its order names that one host, so that no other takes over
+// automatically.
 //
-// Workloads that share volumes get one home together. They run where their newest data is, whether that host answers or
-// not. Without that data they start only by `mesh hosts drain HOST --off`, typed by a person who has read how old the other copy
-// is (`Succession`).
+// Workloads that share volumes get the same home host. They run where their newest data is, whether or not that host responds.
+// Without that data they start only through `mesh hosts drain HOST --off`, run by a user who has seen how old the other copy is
+// (`Succession`).
 
 import Identity
 import Orders
@@ -11,18 +12,18 @@ import Workloads
 
 package struct HomeChoice {
     package enum Refusal: Error {
-        /// That host runs a workload of the name for itself alone.
+        /// The host runs a local workload with the same name.
         case runsAlone(on: String)
-        /// A mount stays on that host, and the volumes are on another.
+        /// A mount is fixed to this host, but the volumes are on another.
         case fixedMount(on: String)
         case severalHomes([(volume: String, host: String)])
-        /// Too few hosts answer. The holder is a silent host that may have gone on with its copy.
+        /// Too few hosts respond. `holder` is an unresponsive host that may have started the service from its copy.
         case minority(living: Int, of: Int, holder: String?)
         case newestIsCopy(VolumeRecord, on: String)
-        /// The data is on a host where the file doesn't let the workload run.
+        /// The data is on a host where the workload's config doesn't allow it to run.
         case barredData(on: String)
         case noHost
-        /// No host suits all services that share the volumes. The host is the one that the volumes are tied to, if there is one.
+        /// No host suits all services that share the volumes. `host` is the one that the volumes are tied to, if any.
         case noCommonHost([WorkloadName], volumes: [String], host: String?)
         case split(VolumeSplit)
     }
@@ -31,13 +32,15 @@ package struct HomeChoice {
 
     package init(_ view: VolumeView) { self.view = view }
 
-    /// Names the host of a spec and of its group: that of their data, the former one, or the one with the fewest workloads.
+    /// Assigns the home host of a spec and its group: the host with their data, else the previous home, else the host with the
+    /// fewest workloads.
     package func settle(_ spec: inout WorkloadSpec, former: WorkloadSpec?, _ homes: inout VolumeHomes)
         throws(Refusal)
     {
         if former == nil { try refuseSecond(of: spec) }
         if homes.decided[spec.workload] == nil {
-            // In a dry run, an order that this host is about to share with the domain isn't among the current ones.
+            // Record the previous home, because in a dry run an order that this host is about to share with the domain isn't
+            // among the current ones.
             if let former { homes.note(former.volumes, on: former.placement.home) }
             let group: HomeGroup = homes.group(of: spec)
             let home: String = try home(of: group, former: former, homes)
@@ -58,7 +61,7 @@ package struct HomeChoice {
         if former == nil { homes.chosen[home, default: 0] += 1 }
     }
 
-    /// Gives earlier versions, which are to replace the later ones, the homes of their own data.
+    /// Assigns home hosts for a rollback: each earlier version gets the host that has its data.
     package func settle(returning versions: [(earlier: WorkloadSpec, later: WorkloadSpec)]) throws(Refusal)
         -> [WorkloadSpec]
     {
@@ -77,7 +80,8 @@ package struct HomeChoice {
         return specs
     }
 
-    /// After `mesh rm` no order tells whether a host that is cut off has gone on with a copy.
+    /// Throws if a new workload might already run elsewhere. After `mesh rm`, no order shows whether a partitioned host has
+    /// started it from a copy.
     private func refuseSecond(of spec: WorkloadSpec) throws(Refusal) {
         let all: [ViewedHost] = view.hosts
         if let other = all.first(where: { $0.hostStatus.details.own.contains(spec.workload) }) {
@@ -110,7 +114,7 @@ package struct HomeChoice {
         if let fixed = group.fixedHosts.subtracting([home]).min() {
             throw all.count > 1 ? conflict(at: fixed) : .fixedMount(on: fixed)
         }
-        // Other services that have the volumes aren't part of this command, so they can't follow.
+        // Other services that use the volumes aren't part of this command, so they can't move to another home host.
         if !group.others.isEmpty, !group.others.values.contains(home) {
             throw conflict(at: group.others.values.min())
         }
@@ -130,7 +134,8 @@ package struct HomeChoice {
             }
             if host == fixed || firstFit([host], for: group) != nil { return host }
             if let split { throw .split(split) }
-            // The directory of a new bind ties its volume to a host before that host reports any data.
+            // Don't choose another host, because a new bind mount's directory ties its volume to this one before the host reports
+            // any data.
             if group.currentHomes.isEmpty, view.status(of: host) != nil { throw .barredData(on: host) }
             return try choose(for: group, after: host)
         }
@@ -139,7 +144,8 @@ package struct HomeChoice {
             host.isAlive && host.hostStatus.assignments.keys.contains { group.members.contains($0.workload) }
         }.map(\.hostStatus.host)
         let before: String = former?.placement.home ?? ""
-        // Without volumes, the only data is what the first instance has changed in the image's files, even if it is stopped.
+        // Without volumes, prefer the host of the first instance, even a stopped one, because its changes to the image's files
+        // are the only data.
         let first: [String] = view.hosts.filter { host in
             host.isAlive && group.volumes.isEmpty
                 && host.hostStatus.details.instances?.contains {
@@ -151,7 +157,7 @@ package struct HomeChoice {
         return try choose(for: group, after: before, chosen: homes.chosen)
     }
 
-    /// A host for new volumes on which the rest of their project has its data, or could have it.
+    /// Returns a host for new volumes on which the rest of their project has its data, or could have it.
     private func projectHome(of group: HomeGroup, _ homes: VolumeHomes) -> String? {
         guard let project = homes.project(of: group.members[0]),
             view.hosts.deciding(on: group.members).isMajorityAlive
@@ -160,9 +166,11 @@ package struct HomeChoice {
             ?? (try? HomeChoice.free(for: project, view.hosts, chosen: homes.chosen))
     }
 
+    /// Returns the host that has the group's newest data, or else the least loaded eligible host.
+    ///
     /// - Parameters:
-    ///   - former: the group's home until now.
-    ///   - refused: hosts that can't have the group.
+    ///   - former: the group's previous home host.
+    ///   - refused: hosts that can't run the group.
     ///   - chosen: how many workloads each host is about to get.
     package func choose(
         for group: HomeGroup, after former: String = "", but refused: Set<String> = [],
@@ -172,11 +180,11 @@ package struct HomeChoice {
         return try HomeChoice.free(for: group, view.hosts, but: refused, chosen: chosen)
     }
 
-    /// The host with the newest data of the volumes; nil if there is none yet.
+    /// Returns the host with the newest data of the group's volumes, or nil if there is no data yet.
     private func dataHome(of group: HomeGroup, after former: String) throws(Refusal) -> String? {
         guard !group.volumes.isEmpty else { return nil }
         let copies: [VolumeCopies.Copy] = view.copies(of: group.volumes, home: former).all
-        // A former home that is no longer known still has the data.
+        // Assume that a previous home host that is no longer known still has the data.
         guard
             former.isEmpty || view.status(of: former) != nil || copies.contains(where: { $0.host == former })
         else { return former }
@@ -191,7 +199,7 @@ package struct HomeChoice {
         return home
     }
 
-    /// The host with the fewest workloads that may have the group.
+    /// Returns the eligible host with the fewest workloads.
     static func free(
         for group: HomeGroup, _ hosts: [ViewedHost], but refused: Set<String> = [],
         chosen: [String: Int] = [:]
@@ -212,12 +220,12 @@ package struct HomeChoice {
 }
 
 extension WorkloadSpec {
-    /// A workload needs a home if it has data, or is marked exclusive.
+    /// Whether the workload needs a fixed home host, because it has volumes or is marked exclusive.
     package var needsHome: Bool {
         placement.count != .eachHost && (placement.isExclusive || !volumes.isEmpty)
     }
 
-    /// Names a home, with the machine that has that name now.
+    /// Sets the home host and, if the workload has volumes, the ID of the machine that currently has that name.
     package mutating func setHome(to home: String, among hosts: [ViewedHost]) {
         placement.home = home
         guard !volumes.isEmpty else { return }

@@ -1,4 +1,4 @@
-// The services that one choice of a home places, with all that they require of it.
+// The services that must share one home host, and their combined requirements of that host.
 
 import Identity
 import Placement
@@ -6,15 +6,15 @@ import Workloads
 
 package struct HomeGroup {
     package private(set) var members: [WorkloadName] = []
-    /// As `NAMESPACE/NAME`.
+    /// The members' volumes, as `NAMESPACE/NAME`.
     package private(set) var volumes: [String] = []
     private(set) var conditions: [PlacementSettings.Condition] = []
-    /// The hosts of the mounts that never leave their host.
+    /// The hosts to which mounts that can't move are fixed.
     private(set) var fixedHosts: Set<String> = []
     private var hasRedirectedMounts: Bool = false
-    /// The homes in which the members have these volumes now.
+    /// The home hosts on which the members currently have these volumes.
     var currentHomes: Set<String> = []
-    /// Other services that have these volumes. Their orders don't change, so they keep their homes.
+    /// Other services that use these volumes, with their home hosts. Their orders aren't being changed, so those hosts stay the same.
     var others: [WorkloadName: String] = [:]
 
     package init(_ specs: [WorkloadSpec]) {
@@ -26,10 +26,10 @@ package struct HomeGroup {
         hasRedirectedMounts = mounts.contains(where: \.isRedirected)
     }
 
-    /// Whether the files of all members let them run on the host.
+    /// Returns whether the host satisfies the placement conditions of all members.
     package func fits(_ host: HostStatus) -> Bool { conditions.allSatisfy(host.meets) }
 
-    /// Whether the host could become the first home of the group.
+    /// Returns whether the host could become the group's first home host.
     func mayStart(on host: ViewedHost) -> Bool {
         host.isAlive && host.hostStatus.duty == .open && fits(host.hostStatus)
             && members.allSatisfy(host.mayRun)

@@ -16,11 +16,13 @@ package struct JobSchedule<Key: Hashable> {
 
     package init() {}
 
+    /// Marks a job as running if it is due.
+    ///
     /// - Parameters:
-    ///   - retry: the wait after a failure.
+    ///   - retry: the delay after a failure.
     ///   - interval: the shortest time between two starts.
-    ///   - pause: how long the job may pause a service, which then runs ten times as long before the next one.
-    /// - Returns: whether the job is to be started now.
+    ///   - pause: how long the job may pause a service, which then runs ten times as long before the next pause.
+    /// - Returns: whether the job should be started now.
     package mutating func begin(
         _ key: Key, retry: MonotonicTime.Duration,
         interval: MonotonicTime.Duration = VolumeController.renewalInterval,

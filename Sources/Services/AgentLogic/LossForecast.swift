@@ -1,10 +1,10 @@
-// The effect of a host's loss on each service.
+// Predicts the effect of a host's loss on each service.
 //
 // Theory of operation
 //
-//   The forecast has no rules of its own. It makes the view that the other hosts would have once they had missed that host for
-//   a lease's time, and asks the code that would decide then: the placer, the lease, the `VolumeController`, and `Succession` for
-//   the command that a person would type.
+//   The forecast has no rules of its own. It builds the view that the other hosts would have after missing that host for the
+//   duration of a lease, and runs the code that would then decide: the placer, the lease, the `VolumeController`, and
+//   `Succession` for the command that a user would run.
 
 import Identity
 import Orders
@@ -16,23 +16,24 @@ package struct LossForecast {
     package enum Outcome: Hashable, Sendable {
         /// These hosts start the lost instances.
         case restarts(on: [String])
-        /// No host takes some of the lost instances, and so many run afterwards.
+        /// No host accepts some of the lost instances. `left` instances run afterwards.
         case lacksHost(left: Int, obstacle: HostAnswer?)
         case takesOver(by: String, age: Int?)
-        /// `mesh hosts drain --off` starts it there. The age is nil for a workload without data.
+        /// The service starts on that host once a user runs `mesh hosts drain --off`. The age is nil for a workload without data.
         case waitsForCommand(on: String, age: Int?)
-        /// Newer data is on a silent host, or the copy lacks some volumes, so that command needs `--accept-age`.
+        /// `mesh hosts drain --off` also needs `--accept-age`, because newer data is on an unresponsive host or the copy lacks
+        /// some volumes.
         case waitsForConsent(on: String, age: Int?, lacking: [String] = [])
-        /// That host has the copy, and can't start the service.
+        /// The host has the copy, but can't start the service.
         case blocked(on: String, reason: String?)
         case waitsForBackup(age: Int, place: String)
-        /// A local mount keeps it on its host.
+        /// The service waits for the lost host, because a local mount ties it there.
         case waitsForHost(Mount)
         case losesData
-        /// The host is one of too few voters, and the home has to end the service.
+        /// The lease loses its majority without this voter, so the service's home host has to stop the service.
         case losesLease
         case needs(WorkloadName)
-        /// A job runs there that is never begun twice.
+        /// The host is running a job that is never started twice, so its run is lost.
         case endsRun
 
         package var isDown: Bool {
@@ -44,30 +45,31 @@ package struct LossForecast {
         }
     }
 
-    /// A protection that a file asks for.
+    /// A protection against a host's loss that a workload's config requests.
     package enum Protection: Sendable { case takeover, copies }
 
     package struct Line: Sendable {
         package let workload: WorkloadName
         package let outcome: Outcome
-        /// The protection that the outcome falls short of.
+        /// The configured protection that this outcome fails to provide, if any.
         package fileprivate(set) var unmet: Protection?
         /// Whether the next host would depend on a registry, since no other host is known to have the images.
         package fileprivate(set) var needsRegistry = false
-        /// The other services of its project whose data can come back from another time.
+        /// The other services of the same project whose data may be restored from a different point in time.
         package fileprivate(set) var apart: [String] = []
-        /// Nil for a workload without a home.
+        /// The workload's volume group; nil if it has no home host.
         package fileprivate(set) var group: VolumeGroup?
     }
 
     package let host: String
-    /// A line for each service that the loss touches, by their names.
+    /// A line for each service that the loss affects, sorted by name.
     package private(set) var lines: [Line] = []
     private let before: VolumeView
     private let after: VolumeView
     @Boxed private var placer: HostPlacer
 
-    /// - Parameter groups: of all workloads with a home. On a host alone they have none, and are all lost with it.
+    /// - Parameter groups: the groups of all workloads with a home host. On a standalone host, groups have no home and are all
+    ///   lost with it.
     package init(losing lost: HostStatus, _ groups: [VolumeGroup], _ view: VolumeView) {
         host = lost.host
         before = view
@@ -88,7 +90,7 @@ package struct LossForecast {
         }
         for (slot, record) in lost.details.runs
         where record.state == .begun && record.host == host && lost.assignments[slot] != nil {
-            // The loss of its data weighs more.
+            // Retain an outcome in which the service is down, because the loss of its data matters more than an interrupted run.
             guard !lines.contains(where: { $0.workload == slot.workload && $0.outcome.isDown }) else {
                 continue
             }
@@ -100,7 +102,7 @@ package struct LossForecast {
         lines.sort { $0.workload < $1.workload }
     }
 
-    // MARK: Instances without a home
+    // MARK: Instances without a home host
 
     private func movedInstances(of lost: HostStatus) -> [Line] {
         let moves = Dictionary(grouping: placer.successors(of: lost), by: \.slot.workload)
@@ -119,7 +121,7 @@ package struct LossForecast {
         }
     }
 
-    // MARK: Groups
+    // MARK: Volume groups
 
     private func withoutHome(_ group: VolumeGroup) -> Outcome? {
         // A stopped service without data loses nothing.
@@ -140,7 +142,7 @@ package struct LossForecast {
         return .waitsForConsent(on: older.host, age: copies.age(of: older), lacking: older.lacking)
     }
 
-    /// The host that the controller of an operator's host would name, once its turn has come.
+    /// Returns the host that would take over the group, as the `VolumeController` of an operator host would choose it after its delay.
     private func takingOver(_ group: VolumeGroup) -> String? {
         let names: [WorkloadName] = group.members.map(\.spec.workload)
         guard group.takesOver,
@@ -180,7 +182,8 @@ package struct LossForecast {
         return .waitsForBackup(age: max(0, before.now - Int(clamping: time)), place: settings.repository)
     }
 
-    /// The last backups may be from before the project was joined.
+    /// Returns the group's services that are in other backups than `member`, because the last backups may predate the merging of
+    /// the project's groups.
     private func servicesInOtherBackups(
         than member: VolumeGroup.Member, of group: VolumeGroup, _ outcome: Outcome
     )
@@ -212,7 +215,7 @@ package struct LossForecast {
         }
     }
 
-    // MARK: Images and needs
+    // MARK: Images and dependencies
 
     private func needsRegistry(_ line: Line, _ lost: HostStatus) -> Bool {
         let next: [String]
@@ -229,7 +232,7 @@ package struct LossForecast {
                 }
     }
 
-    /// A service is of no use while one that it needs is down, however far away in the chain.
+    /// Marks a service as down if any of its direct or transitive dependencies is down.
     private mutating func inheritFromNeeds() {
         var down = Set(lines.filter(\.outcome.isDown).map(\.workload))
         var rest: [PlacedList.Work] = before.list.works.filter { $0.isWanted && !$0.needs.isEmpty }

@@ -1,10 +1,10 @@
-// Decides the steps of one move of a group to another host.
+// Decides the steps of moving a volume group to another host.
 //
 // Theory of operation
 //
-//   A move copies while the service runs, stops it, sends the rest, and has the other host turn its copy into the volumes.
-//   Only then does an order name the new home. Whatever fails before that, the service goes on where it was. A move to the
-//   group's own home only puts the data of its binds back at their paths.
+//   A move copies the data while the service runs, stops the service, sends the rest, and has the target turn its copy into
+//   the volumes. Only then does an order name the new home host. If anything fails before that, the service resumes where it
+//   was. A move to the group's current home host only puts the data of its bind mounts back at their original paths.
 
 import Identity
 import Placement
@@ -16,34 +16,34 @@ package struct MoveController {
         /// The target checks that it can run the group, and fetches the images.
         case prepare
         case send(isLast: Bool)
-        /// The home gets the orders that start the group again, and then the group is stopped (`ServicePause`).
+        /// The home host receives the orders that would restart the group, and then the group is stopped (`ServicePause`).
         case stop(VolumeGroup)
-        /// The group's programs haven't ended yet.
+        /// Wait, because the group's programs haven't exited yet.
         case wait
-        /// The target turns the copy of the last pass into volumes.
+        /// The target turns the copy from the final pass into volumes.
         case adopt
         case returnToOrigin
-        /// The group starts again where it was.
+        /// The group is restarted on its current home host.
         case resume
         case rehome(VolumeGroup)
     }
 
     package enum Failure: Error {
-        /// Another command has given the group another home, or other volumes.
+        /// Another command has changed the group's home host or volumes.
         case changed
-        /// Another command has started the group on its former home.
+        /// Another command has started the group on its old home host.
         case started
         case silentHome
         case doesNotEnd
     }
 
-    /// Each pass leaves less for the time in which the service is away, until one is this short.
+    /// Copy passes are repeated until one takes less than this, because each pass leaves less to copy while the service is stopped.
     private static let shortPass = MonotonicTime.Duration.seconds(1)
     private static let passesMaximum = 4
-    /// The wait for the programs' end, beyond their own timeout.
+    /// How long to wait for the programs to exit, in addition to their own stop timeout.
     private static let endingDuration = MonotonicTime.Duration.seconds(30)
 
-    /// The orders from before the stop.
+    /// The group with its orders from before the stop.
     private var group: VolumeGroup
     private let target: String
     private let returns: Bool
@@ -51,20 +51,19 @@ package struct MoveController {
     private var passes = 0
     private var endsBy: MonotonicTime?
 
-    /// Whether the group has to be started where it was, should the move fail now.
+    /// Whether the group must be restarted on its old host if the move fails now.
     package private(set) var resumesAfterFailure = false
 
-    /// - Parameter returns: whether binds that began on the target take the place of their directories there.
+    /// - Parameter returns: whether bind mounts that originated on the target replace their original directories there.
     package init(_ group: VolumeGroup, to target: String, returns: Bool) {
         self.group = group
         self.target = target
         self.returns = returns
     }
 
-    /// Call it once the former step has succeeded.
+    /// Returns the next step, or nil once the move is complete. Call this after the previous step has succeeded.
     ///
-    /// - Parameter groups: by the orders as they are now.
-    /// - Returns: nil once the move is over.
+    /// - Parameter groups: the groups according to the current orders.
     package mutating func next(_ groups: [VolumeGroup], _ view: VolumeView, at now: MonotonicTime)
         throws(Failure) -> Step?
     {
@@ -80,7 +79,8 @@ package struct MoveController {
                 isShort || passes == MoveController.passesMaximum
                 ? try stop(among: groups) : .send(isLast: false)
         case .wait? where (try? current(among: groups))?.members.allSatisfy(\.isStopped) == false:
-            // A later stop would belong to another command, which may start the group again while this move names the new home.
+            // Abort, because a later stop would belong to another command, which may restart the group while this move sets the
+            // new home host.
             throw .started
         case .stop?, .wait?:
             step = try !hasEnded(view, at: now) ? .wait : isInPlace ? .returnToOrigin : .send(isLast: true)
@@ -118,7 +118,8 @@ package struct MoveController {
         return false
     }
 
-    /// A start on the former home could be a second writer from here on, since an order may arrive without its answer.
+    /// Returns the step that sets the new home host. From here on the group isn't resumed on the old host, where it could be a
+    /// second writer, because the order may take effect even if its response is lost.
     private mutating func rehome(among groups: [VolumeGroup]) throws(Failure) -> Step {
         resumesAfterFailure = false
         guard try current(among: groups).members.allSatisfy(\.isStopped) else { throw .started }
@@ -126,17 +127,17 @@ package struct MoveController {
     }
 }
 
-// MARK: - Where a group may move
+// MARK: - Choosing the target of a move
 
 extension VolumeGroup {
-    /// The hosts that a drain tries, the best first; nil where a disruption budget allows no missing instance.
+    /// Returns the hosts that a drain tries, best first, or nil if a disruption budget allows no instance to be missing.
     package func drainTargets(_ view: VolumeView) -> [String]? {
         guard !members.contains(where: { !$0.isStopped && $0.spec.placement.budget?.spared(of: 1) == 0 })
         else { return nil }
         return candidates(among: view.hosts).filter { view.status(of: $0)?.duty == .open }
     }
 
-    /// Whether the host is the origin of a bind whose data doesn't lie at its path.
+    /// Returns whether `host` is the origin of a bind mount whose data isn't currently at its original path.
     package func isReturn(to host: HostStatus) -> Bool {
         mounts.contains { mount in
             mount.role == .data && mount.origin?.host == host.host && mount.origin?.isOptional == false
@@ -145,7 +146,8 @@ extension VolumeGroup {
         }
     }
 
-    /// A workload of another project that sees the group's data on its home, and would go on with a stale directory.
+    /// Returns a workload of another project that accesses the group's data on its home host, and would be left with a stale
+    /// directory after a move.
     package func otherUser(on home: HostStatus, among specs: [WorkloadSpec]) -> (
         workload: WorkloadName, path: String
     )? {

@@ -1,10 +1,10 @@
-// A host's duty and labels, from which its next order is derived. Pure.
+// A host's duty (such as cordoned or drained) and labels, from which its next host order is derived. Does no I/O.
 
 import Orders
 import Placement
 
 package struct OrderedHostSettings: Equatable {
-    /// A `HostStatus.Duty`, or `PlacementOrder.removedDuty`.
+    /// The raw value of a `HostStatus.Duty`, or `PlacementOrder.removedDuty`.
     package var duty: String = HostStatus.Duty.open.rawValue
     package var labels: [String: String] = [:]
 

@@ -2,8 +2,8 @@
 //
 // Theory of operation
 //
-//   Services that share a volume are one part, and can't be separated. Parts are joined by a key in their orders, because all hosts
-//   have to agree on a group, including those that can't read its sealed orders. The planner writes the keys, and a manager's agent
+//   Services that share a volume form one inseparable part. Parts are joined by a group key in their orders, because all hosts
+//   must agree on a group, including those that can't decrypt its orders. The planner writes the keys, and a manager's agent
 //   corrects them after a move, an upgrade or a change of hosts.
 
 import Identity
@@ -14,10 +14,10 @@ import Workloads
 package struct ProjectGroups {
     private let hosts: [ViewedHost]
 
-    /// - Parameter hosts: empty for a host that is alone.
+    /// - Parameter hosts: the domain's hosts; empty on a standalone host.
     package init(among hosts: [ViewedHost]) { self.hosts = hosts }
 
-    /// The key that each workload with volumes is to have. Namespaces with sealed orders that this host can't read are left out.
+    /// Returns the group key that each workload should have. Namespaces with encrypted orders that this host can't read are omitted.
     package func keys(of specs: [WorkloadSpec]) -> [WorkloadName: String] {
         let sealed = Set(specs.filter(\.isOutline).map(\.workload.namespace))
         let readable: [WorkloadSpec] = specs.filter { !sealed.contains($0.workload.namespace) }
@@ -29,15 +29,15 @@ package struct ProjectGroups {
         return keys
     }
 
-    /// The workloads whose key is also in an order for another home. Each service has its own order, so a change of the home has
-    /// reached only some of them. An agent then completes that change, or removes the key.
+    /// Returns the workloads whose group key also appears in an order with a different home host. Each service has its own order,
+    /// so a change of the home host may have reached only some of them. An agent then completes that change, or removes the key.
     package static func changingHome(among specs: [WorkloadSpec]) -> [WorkloadSpec] {
         let keyed: [WorkloadSpec] = specs.filter { !$0.placement.data.group.isEmpty }
         return Dictionary(grouping: keyed) { [$0.workload.namespace, $0.placement.data.group] }.values
             .filter { Set($0.map(\.placement.home)).count > 1 }.joined().sorted { $0.workload < $1.workload }
     }
 
-    /// The largest sets of services with the same home that can be joined without losing a host for their copies.
+    /// Returns the largest sets of services with the same home host that can be grouped without losing a host for their copies.
     package func joinable(_ specs: [WorkloadSpec]) -> [(key: String, members: [WorkloadSpec])] {
         guard specs.contains(where: \.placement.data.isProtected),
             hosts.allSatisfy({ $0.hostStatus.details.generation >= HostStatus.Details.projectsGeneration })
@@ -55,8 +55,8 @@ package struct ProjectGroups {
             {
                 destinations.append(found)
             }
-            // A program that was started without a lease would be restarted to get one. Orders don't hide their keys, so a
-            // destination goes in by its number, and not by its password.
+            // The key includes `takesOver`, because a program started without a lease would be restarted to get one. Group keys
+            // aren't encrypted, so a backup destination is included by its index, not by its password.
             func key(of part: VolumeGroup) -> String {
                 let number: Int? = ProjectGroups.destination(of: part).flatMap(destinations.firstIndex)
                 let destination: String = destinations.count < 2 ? "" : number.map { "\($0)" } ?? ""
@@ -73,7 +73,8 @@ package struct ProjectGroups {
         return found
     }
 
-    /// Each key that a user has must go on opening its service's backups.
+    /// Returns a part's backup repository and key ID. Only parts with the same ones are grouped, so that a user's key still opens
+    /// its service's backups.
     private static func destination(of part: VolumeGroup) -> [String]? {
         part.backups.first.map { [$0.repository, $0.usedKeyID] }
     }
@@ -101,19 +102,19 @@ package struct ProjectGroups {
 }
 
 extension VolumeGroup {
-    /// Files without a namespace are different projects.
+    /// The project that the group belongs to: its namespace. In the default namespace, each file is a separate project.
     var project: String {
         let file: Substring = members[0].spec.source.split(separator: "/").last ?? ""
         return namespace == "default" ? "\(namespace)/\(file)" : namespace
     }
 
-    /// Whether the group's data is protected, and should come back from the same time as the rest of its project.
+    /// Whether the group's data has copies or backups, and should be restored to the same point in time as the rest of its project.
     var isOfProject: Bool {
         members.contains { $0.spec.placement.data.isProtected } && !dataVolumes.isEmpty
             && !members.contains { $0.spec.placement.data.isIndependent || $0.spec.isMemberOfSet }
     }
 
-    /// The other services of the project whose data can come back from another time.
+    /// Returns the other services of the project whose data may be restored to a different point in time.
     package func servicesApart(among groups: [VolumeGroup]) -> [String] {
         guard isOfProject else { return [] }
         return groups.filter { $0.project == project && $0.workloads != workloads && $0.isOfProject }
@@ -122,7 +123,8 @@ extension VolumeGroup {
 }
 
 extension WorkloadSpec {
-    /// The members of a StatefulSet replicate their data themselves, and belong on different hosts.
+    /// Whether the workload looks like a member of a StatefulSet. Such members replicate their data themselves, and belong on
+    /// different hosts.
     fileprivate var isMemberOfSet: Bool {
         let words: [Substring] = workload.name.split(separator: "-")
         return networks.isEmpty && words.count > 1 && words[words.count - 1].allSatisfy(\.isNumber)
@@ -130,7 +132,8 @@ extension WorkloadSpec {
 }
 
 extension VolumeView {
-    /// The groups that continue without their home, or without its data. Until a project has a copy of all its data, each part uses its own.
+    /// Returns the units in which a group fails over when its home host or that host's data is lost. Until one copy holds all of
+    /// the project's data, each part uses its own copy.
     package func units(of group: VolumeGroup) -> [VolumeGroup] {
         guard group.hasSeveralParts, !group.home.isEmpty else { return [group] }
         let atHome: [String: LineageRecord] = status(of: group.home)?.details.lineages ?? [:]
@@ -138,7 +141,7 @@ extension VolumeView {
             return [group]
         }
         let statuses: [HostStatus] = hosts.map(\.hostStatus) + list.formerStatuses
-        // The home's records are lost with its disk.
+        // Also count blocked volumes that have a copy, because the home host's records are lost with its disk.
         let needed: [String] = group.volumes.filter { volume in
             statuses.contains { $0.details.record(of: volume) != nil }
                 || atHome[volume]?.hold != nil
@@ -153,7 +156,7 @@ extension VolumeView {
         }
         let others: [HostStatus] = hosts.map(\.hostStatus).filter { $0.host != group.home }
         guard !others.contains(where: { has(needed, $0) }) else { return [group] }
-        // A home that was restored from an older disk can hold copies from before it became the home.
+        // Include a live home host, because one restored from an older disk can hold copies from before it became the home.
         let holders: [HostStatus] = hosts.filter { $0.isAlive || $0.hostStatus.host != group.home }
             .map(\.hostStatus)
         let hasPartialCopy: Bool = holders.contains {

@@ -1,4 +1,4 @@
-// Finds the volumes that a change of specs leaves without the copies or backups that they have had.
+// A volume that loses copies, takeover or backups through a change of specs.
 
 import Identity
 import Workloads
@@ -9,17 +9,19 @@ package struct ProtectionLoss: Equatable, Sendable {
         case copies, takeover, backup
     }
 
-    /// As `NAMESPACE/NAME`.
+    /// The volume's name, as `NAMESPACE/NAME`.
     package let volume: String
-    /// The service that has had the volume.
+    /// The service that used the volume before the change.
     package let workload: WorkloadName
     package let protections: [Protection]
-    /// False if no service has the volume as its data any more.
+    /// Whether any service still uses the volume after the change.
     package let isMounted: Bool
 
+    /// Returns the volumes that lose a protection.
+    ///
     /// - Parameters:
-    ///   - current: the specs of all orders.
-    ///   - changed: the specs that are to replace some of them.
+    ///   - current: the specs of all current orders.
+    ///   - changed: the specs that will replace some of them.
     package static func all(from current: [WorkloadSpec], to changed: [WorkloadSpec]) -> [ProtectionLoss] {
         let names = Set(changed.map(\.workload))
         let before: [String: Set<Protection>] = protections(of: current)

@@ -1,20 +1,21 @@
-// Decides which home remains after both sides of a partition have given a group one.
+// Decides which home host remains after both sides of a partition have assigned one to a volume group.
 //
 // Theory of operation
 //
-//   A restore, a move, a takeover and `drain --off` all continue above the highest epoch that their host knows, so two of them can
-//   choose the same one. Neither host then counts as a former home. The winner gets orders of a later epoch, after which the
-//   other host sets its volumes aside as any former home does, in every release.
+//   A restore, a move, a takeover and `drain --off` each pick an epoch above the highest that their host knows, so two of them can
+//   pick the same one. Neither host is then recognized as a previous home. The winner gets orders with a later epoch, after which
+//   the other host sets its volumes aside like any previous home, in every release.
 //
-//   The later order wins. Each service has its own, so they may name different hosts; a host that has all the volumes then gets
-//   all the services. A lease that one of the hosts has held goes before both rules.
+//   The later order wins. Each service has its own order, so they may name different hosts; a host that has all the volumes then
+//   gets all the services. A lease that one of the hosts has held takes precedence over both rules.
 
 import Placement
 import Workloads
 
 package struct RivalHomes {
     private let view: VolumeView
-    /// The groups that share a volume or a project's key with a group on another host, each with all that it is tied to.
+    /// For each group that shares a volume or a group key with a group on another host, all groups that it is tied to. Keyed by
+    /// the group's workloads.
     private var divided: [[String]: [VolumeGroup]] = [:]
 
     package init(among groups: [VolumeGroup], _ view: VolumeView) {
@@ -35,7 +36,7 @@ package struct RivalHomes {
         }
     }
 
-    /// The host that the group's next orders are to name; nil if it needs none.
+    /// Returns the home host that new orders for the group should name, or nil if no new orders are needed.
     package func nextHome(of group: VolumeGroup) -> String? {
         guard let whole = divided[group.workloads] else {
             guard RivalHomes.areLeasesSound(of: [group], view) else { return nil }
@@ -48,7 +49,7 @@ package struct RivalHomes {
         return winner
     }
 
-    /// The host for a group with a stale lease, if the leases of the services that it is tied to would lead to different hosts.
+    /// Returns the home host for a group with a stale lease, if the leases of the services tied to it would lead to different hosts.
     func commonHome(of group: VolumeGroup) -> String? {
         guard let whole = divided[group.workloads] else { return nil }
         let homes: [String] = whole.flatMap(\.members).map { member in
@@ -58,7 +59,7 @@ package struct RivalHomes {
         return Set(homes).count > 1 ? winner(of: whole) : nil
     }
 
-    /// Whether the group's services are about to be joined by others, so that every host still needs all its volumes.
+    /// Returns whether the group is about to be merged with groups on other hosts, so that every host still needs all its volumes.
     package func isUndecided(_ group: VolumeGroup) -> Bool { divided[group.workloads].flatMap(winner) != nil }
 
     static func areLeasesSound(of groups: [VolumeGroup], _ view: VolumeView) -> Bool {
@@ -67,17 +68,17 @@ package struct RivalHomes {
         }
     }
 
-    /// The statuses of the hosts that respond, and that were invited to run the group.
+    /// Returns the statuses of the live hosts that were invited to run the group.
     private func hosts(for group: VolumeGroup) -> [HostStatus] {
         view.hosts.filter { $0.isAlive && group.members.map(\.spec.workload).allSatisfy($0.mayRun) }
             .map(\.hostStatus).sorted { $0.host < $1.host }
     }
 
-    // MARK: The orders name one host
+    // MARK: Orders that name a single home host
 
-    /// Whether the home has the volumes in the orders' epoch, and another host has used one of them in that epoch too.
+    /// Returns whether both the home host and another host have used one of the group's volumes in the orders' epoch.
     private func hasRival(_ group: VolumeGroup) -> Bool {
-        // All first homes have epoch 0, and no restore or move has chosen them.
+        // Skip epoch 0, which all initial home hosts have without a restore or move having chosen them.
         guard group.epoch > 0 else { return false }
         let (hosts, volumes): ([HostStatus], [String]) = (hosts(for: group), group.dataVolumes)
         let contested: [String] = volumes.filter { volume in
@@ -96,7 +97,8 @@ package struct RivalHomes {
         group.members.contains { view.list.lease(of: $0.spec.workload, view.hosts)?.isHeld == true }
     }
 
-    /// A stale order may have replaced those of both rivals.
+    /// Chooses among several hosts that have used the volumes in a later epoch than the order's, because a stale order may have
+    /// replaced the orders of both.
     private func firstOfLaterHomes(of group: VolumeGroup) -> String? {
         let volumes: [String] = group.dataVolumes
         guard !group.takesOver, let first = volumes.first,
@@ -111,7 +113,7 @@ package struct RivalHomes {
         return able.contains(group.home) ? group.home : able.first
     }
 
-    // MARK: The orders name several hosts
+    // MARK: Orders that name several home hosts
 
     private func winner(of groups: [VolumeGroup]) -> String? {
         let whole = VolumeGroup(members: groups.flatMap(\.members))
@@ -125,7 +127,8 @@ package struct RivalHomes {
         let latest: [HostStatus] = groups.filter { $0.epoch == whole.epoch }.compactMap {
             view.status(of: $0.home)
         }
-        // An apply can create a second volume of one name. Its data was never meant to replace the first one's.
+        // Require that the shared volumes were explicitly chosen, because an apply can create a second volume of the same name,
+        // whose data was never meant to replace the first.
         let shared: [String] = volumes.filter { volume in
             Set(groups.filter { $0.volumes.contains(volume) }.map(\.home)).count > 1
         }
@@ -141,7 +144,7 @@ package struct RivalHomes {
         if let used = able.first(where: { host in volumes.allSatisfy { host.usedEpoch(of: $0) != nil } }) {
             return used.host
         }
-        // Parts that have left a lost home separately aren't rivals, although one may have adopted an older copy of the other.
+        // Parts that left a lost home host separately don't compete, although one may have adopted an older copy of the other.
         return latest.allSatisfy(isComplete) ? able.first?.host : nil
     }
 }
@@ -151,7 +154,7 @@ extension HostStatus {
         volumes.contains(volume) ? details.lineages?[volume] : nil
     }
 
-    /// The epoch in which the host has last been the volume's home; nil if its directory hasn't been in use.
+    /// Returns the epoch in which this host was last the volume's home, or nil if its directory hasn't been used.
     fileprivate func usedEpoch(of volume: String) -> UInt64? {
         guard let record = directory(of: volume), record.chosenOver == nil, let point = record.lineage?.point
         else {
@@ -160,7 +163,7 @@ extension HostStatus {
         return details.record(of: volume)?.epoch ?? point.epoch
     }
 
-    /// The lowest epoch in which a program would write to the host's directory.
+    /// Returns the lowest epoch in which a program would write to this host's directory of the volume.
     func nextEpoch(of volume: String) -> UInt64? {
         directory(of: volume).flatMap { record in
             record.chosenOver.map { $0 + 1 } ?? record.lineage?.point.epoch

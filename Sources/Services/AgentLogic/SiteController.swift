@@ -1,34 +1,35 @@
-// Decides what a host's web server is given: which sites, at which ports, and whose open requests end.
+// Decides the configuration of a host's web server: which sites it serves, at which ports, and whose open requests are terminated.
 //
-// All sites share one server, which takes a config whole or not at all. So a config is checked before it is used, and a site that
-// the server refuses is left out alone. The check and the trial of a port are arguments, since only the shell can make them.
+// All sites share one server, which accepts a config entirely or not at all. So a config is checked before use, and only a site
+// that the server rejects is omitted. The config check and the port probe are passed as closures, because they need I/O.
 
 import Identity
 import Primitives
 import Workloads
 
 package struct SiteController {
-    /// The server's reasons for the routes that it refuses, by their ids.
+    /// The server's reason for each route that it rejects, keyed by route ID.
     package private(set) var refusals: [String: String] = [:]
     private var accepted: Set<String> = []
-    /// The routes that the server has loaded last.
+    /// The routes that the server loaded last.
     private var loaded: [SitePlan.Route] = []
 
     package init() {}
 
-    /// Another build of the server may judge otherwise.
+    /// Discards the cached check results, because another build of the server may judge differently.
     package mutating func forgetChecks() { (refusals, accepted) = ([:], []) }
 
-    /// The plan without the routes that the server refuses.
+    /// Returns the plan without the routes that the server rejects.
     ///
-    /// - Parameter refusal: the server's reason against a plan; nil where it would take that.
+    /// - Parameter refusal: returns the server's reason for rejecting a plan, or nil if it would accept it.
     package mutating func admitted(_ plan: SitePlan, refusal: (SitePlan) -> String?) -> SitePlan {
         let ids = Set(plan.routes.map(\.id))
         accepted.formIntersection(ids)
         refusals = refusals.filter { ids.contains($0.key) }
         let new: [SitePlan.Route] = plan.routes.filter { !accepted.contains($0.id) && refusals[$0.id] == nil }
         if !new.isEmpty, let reason = refusal(SitePlan(new)) {
-            // A check that fails without any site, as on a full disk, says nothing about these.
+            // Blame the routes only if an empty plan passes, because a check that always fails, as on a full disk, says nothing
+            // about them.
             if refusal(SitePlan([])) == nil { blame(new[...], for: reason, refusal) }
         } else {
             accepted.formUnion(new.map(\.id))
@@ -52,12 +53,12 @@ package struct SiteController {
         }
     }
 
-    /// The ports to open, and the reasons for the others. A port that can't be opened holds no other site up.
+    /// Returns the ports to open, and the reason why each other port is blocked. A blocked port doesn't affect other sites.
     ///
     /// - Parameters:
     ///   - held: the ports that the server has open.
-    ///   - gateway: the lines of the host's gateway, none of which is younger than a site's claim to its port.
-    ///   - obstacle: why the host refuses a port.
+    ///   - gateway: the published ports of the host's gateway, none of which is newer than a site's claim to that port.
+    ///   - obstacle: returns why the host refuses a port.
     package static func ports(
         of plan: SitePlan, held: [ServicePort], gateway: [Publication],
         obstacle: (ServicePort) -> ConfigurationError?
@@ -65,7 +66,7 @@ package struct SiteController {
         let wanted: [ServicePort] = plan.isWanted ? Set(plan.routes.flatMap(\.ports)).sorted() : []
         var blocked: [ServicePort: ConfigurationError] = [:]
         for port in wanted {
-            // Between two claims of an earlier release, the one that has the port keeps it.
+            // If the claims come from an earlier release and have no time, whichever side has the port open keeps it.
             let isEarlier: Bool = plan.routes.contains {
                 $0.ports.contains(port) && $0.time(of: .sitePort(port)) == 0
             }
@@ -82,9 +83,9 @@ package struct SiteController {
         return (wanted.filter { blocked[$0] == nil }, blocked)
     }
 
-    /// The server has loaded this plan, and serves open requests by the former one to their end.
+    /// Records that the server has loaded this plan. The server finishes open requests under the previous plan.
     ///
-    /// - Returns: the programs' ports whose connections are to be cut, since some of their clients may no longer be there.
+    /// - Returns: the backend ports whose connections must be cut, because some of their clients may no longer be allowed.
     package mutating func noteLoaded(_ plan: SitePlan) -> [WorkloadConfiguration.Call] {
         defer { loaded = plan.routes + plan.closures }
         let known = Set(loaded.map(\.id))
@@ -96,7 +97,8 @@ package struct SiteController {
                         $0.call == former.call && $0.site.claim(as: name) == former.site.claim(as: name)
                             && $0.site.admitsAll(of: former.site)
                     }
-                    // Another project's guard is no reason to end this one's requests.
+                    // Consider only new routes of the same project, because another project's access restriction is no reason to
+                    // terminate this one's requests.
                     return !stays
                         || fresh.contains {
                             $0.workload.namespace == former.workload.namespace && $0.site.names.contains(name)
@@ -108,7 +110,7 @@ package struct SiteController {
         return Set(withdrawn.map(\.call)).sorted { $0.spelling < $1.spelling }
     }
 
-    /// Whether the route's requests went to a route of their own before, and not to a wider one.
+    /// Returns whether the previous plan already had a route for exactly this name and path, as opposed to only a wider one.
     private func isGuardedAlready(_ route: SitePlan.Route, as name: String) -> Bool {
         loaded.contains {
             $0.site.names.contains(name) && $0.site.claim(as: name) == route.site.claim(as: name)
@@ -117,7 +119,7 @@ package struct SiteController {
 }
 
 extension Site {
-    /// Whether every client that the other site lets in may come in here.
+    /// Returns whether this site admits every client that `other` admits.
     fileprivate func admitsAll(of other: Site) -> Bool {
         func covers<Entry: Hashable>(_ own: [Entry], _ others: [Entry]) -> Bool {
             own.isEmpty || !others.isEmpty && Set(own).isSuperset(of: others)

@@ -1,4 +1,4 @@
-// The sites that a host serves, from all standing orders, and the certificates that they need.
+// The sites that a host serves according to all current orders, and the certificates that they need.
 
 import Identity
 import Orders
@@ -12,7 +12,7 @@ package struct SitePlan {
         package let scope: OrderScope
         package var site: Site
 
-        /// The order's `claims`; nil for a route that isn't applied yet, and so is the youngest.
+        /// The times at which the order claimed its names and ports; nil for a route that isn't applied yet, and so is the newest.
         package var claims: [UInt64: UInt64]?
 
         package init(workload: WorkloadName, scope: OrderScope, site: Site, claims: [UInt64: UInt64]? = nil) {
@@ -30,14 +30,15 @@ package struct SitePlan {
             }
         }
 
-        /// Changes with all that the server is told of it.
+        /// A hash of the route, which changes with anything that the server is told about it.
         package var id: String {
             String(CBOR.array([.text(workload.description), site.item]).shortHash, radix: 16)
         }
 
         func time(of claim: Claim) -> UInt64 { claims.map { $0[claim.key] ?? 0 } ?? .max }
 
-        /// A route for each age among its names. A name is as old as its youngest claim, since a change of ports is a new one.
+        /// The route split by the claim time of its names. A name's time is that of its newest claim, because a change of ports
+        /// is a new claim.
         fileprivate var byAge: [(time: UInt64, route: Route)] {
             let ports: UInt64 = site.ports.map { time(of: .sitePort($0)) }.max() ?? 0
             return Dictionary(grouping: site.names) { max(ports, time(of: site.claim(as: $0))) }.map {
@@ -52,7 +53,7 @@ package struct SitePlan {
         package var login: WorkloadConfiguration.Call? { site.loginCall(in: workload.namespace) }
         package var isPlain: Bool { site.authority == "none" }
 
-        /// The ports of the host that it is served at.
+        /// The host ports at which the route is served.
         package var ports: [ServicePort] { site.ports }
 
         package func address(of name: String) -> String {
@@ -62,7 +63,7 @@ package struct SitePlan {
         }
     }
 
-    /// A route that is left out, since an earlier one contradicts it.
+    /// A route that is omitted because it conflicts with an earlier one.
     package struct Conflict {
         package let workload: WorkloadName
         package let site: Site
@@ -72,16 +73,17 @@ package struct SitePlan {
 
     package private(set) var routes: [Route] = []
     package private(set) var conflicts: [Conflict] = []
-    /// Closed sites, and guarded ones that are left out. They answer 403 at every port that other routes have opened.
+    /// The routes that only respond with 403, at every port that other routes have opened: closed sites, and omitted sites with
+    /// access restrictions.
     package private(set) var closures: [Route] = []
-    /// The routes of each name. The first one says where its certificate comes from.
+    /// The routes of each host name. The first route determines where the name's certificate comes from.
     package private(set) var byName: [String: [Route]] = [:]
-    /// Whether any of their workloads is to run.
+    /// Whether any of the routes' workloads should run.
     package var isWanted = false
-    /// Hashes of the sites of each scope, those of other hosts included. They tell whether an agent has heard of a change.
+    /// A hash of each scope's sites, including those that only other hosts serve. The hashes show whether an agent has seen a change.
     package private(set) var digests: [OrderScope: UInt64] = [:]
 
-    /// - Parameter mayServe: whether this host may run a workload.
+    /// - Parameter mayServe: returns whether this host may run a workload.
     package init(_ all: [Route], mayServe: (WorkloadName) -> Bool = { _ in true }) {
         for (scope, routes) in Dictionary(grouping: all, by: \.scope) {
             digests[scope] =
@@ -89,7 +91,7 @@ package struct SitePlan {
         }
         var uses: [UInt16: (isSecure: Bool, workload: WorkloadName)] = [:]
         var calls: Set<WorkloadConfiguration.Call> = []
-        // The older claim holds. Equally old ones keep their order.
+        // The older claim wins. Claims of equal age stay in their original order.
         let aged = all.filter { mayServe($0.workload) && !$0.site.isClosed }.flatMap(\.byAge)
         for var route in aged.sorted(by: { $0.time < $1.time }).map(\.route) {
             let wanted =
@@ -120,7 +122,8 @@ package struct SitePlan {
         closures = all.filter(\.site.isGuarded).compactMap(closure)
     }
 
-    /// The plan without the routes of these ids. They keep their addresses, and those with a guard are closed.
+    /// Returns the plan without the routes that have these IDs. Their addresses stay reserved, and those with access restrictions
+    /// respond with 403.
     package func without(_ ids: Set<String>) -> SitePlan {
         guard !ids.isEmpty else { return self }
         var plan: SitePlan = self
@@ -133,8 +136,8 @@ package struct SitePlan {
         return plan
     }
 
-    /// The closed route for those names of a route that it doesn't serve. Another workload that has the very same address keeps
-    /// it.
+    /// Returns a route that responds with 403 for those names of `route` that it doesn't serve, except where another workload
+    /// serves exactly the same address.
     private func closure(of route: Route) -> Route? {
         var closure = Route(workload: route.workload, scope: route.scope, site: route.site.closed)
         closure.site.names.removeAll { name in
@@ -177,13 +180,13 @@ package struct SitePlan {
         byName[name]?.first?.site.issuer(of: name) ?? .none
     }
 
-    /// The name whose certificate serves this one: a wildcard of the same authority, or itself.
+    /// Returns the name whose certificate covers `name`: a wildcard with the same authority, or `name` itself.
     package func subject(of name: String) -> String {
         let wildcard = "*" + name.drop { $0 != "." }
         return byName[wildcard] != nil && issuer(of: wildcard) == issuer(of: name) ? wildcard : name
     }
 
-    /// The names that need a certificate of an ACME authority.
+    /// The names that need a certificate from an ACME authority.
     package var acmeNames: [String] {
         byName.keys.filter { name in
             if case .acme = issuer(of: name) { subject(of: name) == name } else { false }

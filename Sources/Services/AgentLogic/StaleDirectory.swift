@@ -1,15 +1,17 @@
-// Recognizes a user's directory whose data has continued elsewhere, under whatever name or role it is mounted now.
+// Recognizes a user's directory that is outdated because its data has moved and changed elsewhere, regardless of the name or role
+// under which it is mounted now.
 
 import Identity
 import Orders
 import Placement
 import Workloads
 
-/// The evidence that a directory has been a volume.
+/// The evidence that a directory was once used as a volume.
 package struct DirectoryMark: Hashable, Sendable {
     package let directory: String
     package let marker: VolumeMarker?
-    /// The volume that has left this directory, by this host's own notes. A restore gives a volume another id than the marker has.
+    /// The volume that has moved out of this directory, according to this host's records. This is needed because a restore gives
+    /// a volume a different ID than the marker has.
     package let formerVolume: String?
 
     package init(directory: String, marker: VolumeMarker?, formerVolume: String?) {
@@ -21,13 +23,13 @@ package struct DirectoryMark: Hashable, Sendable {
 
 package struct StaleDirectory {
     package let directory: String
-    /// As `NAMESPACE/NAME`.
+    /// The volume's name, as `NAMESPACE/NAME`.
     package let volume: String
     /// The host with the current data.
     package let host: String
     private let view: VolumeView
 
-    /// Nil unless a later home has used the data. A copy of a directory that is still in use is the user's own business.
+    /// Fails unless a later home host has used the data. A user's copy of a directory that is still in use isn't considered stale.
     package init?(_ marks: [DirectoryMark], _ view: VolumeView) {
         var found: [(epoch: UInt64, host: String, volume: String, directory: String)] = []
         for status in marks.isEmpty ? [] : view.hosts.map(\.hostStatus) + view.list.formerStatuses {
@@ -62,41 +64,42 @@ package struct StaleDirectory {
     }
 }
 
-/// A bind whose data isn't in the user's directory on this host: it has moved away, or the directory is in another checkout.
+/// A bind mount whose data isn't in the user's directory on this host, because the data has moved away or the directory is in
+/// another checkout.
 package struct MovedBind: Hashable, Sendable {
-    /// The changes that the user has made to the directory since.
+    /// The changes that the user has made to the directory since the data moved.
     package struct Edits: Hashable, Sendable {
-        /// Relative to the directory.
+        /// The edited files, relative to the directory.
         package var files: [String] = []
         /// The files that the service has changed too.
         package var conflicts: [String] = []
-        /// The blocked files that were delivered, and of which the home has an earlier version again.
+        /// The blocked files that were delivered earlier, but of which the home host now has an earlier version again.
         package var reverted: [String] = []
-        /// The files without an edit of which the home has another version, or none. They aren't among the `files`.
+        /// The unedited files of which the home host has another version, or none. These aren't included in `files`.
         package var differing: [String] = []
-        /// The files that belong to a database on the home.
+        /// The files that belong to a database on the volume's home host.
         package var databases: [String] = []
         /// The files that a running service has open for writing, or has mapped.
         package var openFiles: [String] = []
-        /// Whether this host has no record of the directory. The files are then those that differ from the service's.
+        /// Whether this host has no record of the directory. `files` then lists the files that differ from the service's.
         package var isFirst: Bool = false
-        /// Why the home can't take the edits; empty if it can.
+        /// Why the home host can't accept the edits; empty if it can.
         package var obstacle: String = ""
-        /// Whether so many files were removed that this counts as a cleanup of the unused directory.
+        /// Whether so many files were removed that this is treated as a cleanup of the unused directory.
         package var isCleared: Bool = false
         /// Whether the directory has more than `filesMaximum` files, so that its edits are unknown.
         package var isTooLarge: Bool = false
 
-        /// Edits are looked for in directories with at most so many files.
+        /// The maximum number of files in a directory that is scanned for edits.
         package static let filesMaximum: Int = 100_000
 
         package init() {}
     }
 
-    /// As `NAMESPACE/NAME`.
+    /// The volume's name, as `NAMESPACE/NAME`.
     package let volume: String
     package let directory: String
-    /// Empty on a standalone host.
+    /// The volume's home host; empty on a standalone host.
     package let home: String
     /// A workload that mounts the volume, for which this host has an operator's key.
     package let workload: WorkloadName
@@ -108,10 +111,10 @@ package struct MovedBind: Hashable, Sendable {
         self.workload = workload
     }
 
-    /// `shop/db on b`
+    /// The service and its host for messages, such as `shop/db on b`.
     package var service: String { workload.description + (home.isEmpty ? "" : " on \(home)") }
 
-    /// The first few of some files, with their whole paths.
+    /// Lists the full paths of the first three `files` for a message, followed by the number of others.
     package func paths(of files: [String]) -> String {
         files.prefix(3).map { $0.isEmpty ? directory : "\(directory)/\($0)" }.joined(separator: ", ")
             + (files.count > 3 ? " and \(files.count - 3) more" : "")

@@ -1,18 +1,18 @@
-// Decides where, and with which data, a group goes on once a person has given its home up.
+// Decides on which host, and with which data, a volume group continues after a user has declared its home host lost.
 
 import Placement
 import Workloads
 
 package struct Succession {
-    /// The loss that a person accepts.
+    /// The data loss that the user accepts.
     package enum Consent: Hashable, Sendable {
         case empty
-        /// Nil accepts data whose age nobody knows.
+        /// Data up to this age is accepted. Nil accepts data of unknown age.
         case older(seconds: Int?)
     }
 
     package enum Refusal: Error {
-        /// An empty volume would bury this data.
+        /// Starting with an empty volume would supersede this existing data.
         case hasData(VolumeCopies.Copy)
         case noData
         case tooOld(VolumeCopies.Copy)
@@ -21,14 +21,14 @@ package struct Succession {
 
     package let group: VolumeGroup
     package let home: String
-    /// Nil where the group begins without data.
+    /// The data with which the group continues; nil if it starts without data.
     package private(set) var data: VolumeCopies.Copy?
-    /// Nil where the data needs none.
+    /// The user's consent that was used; nil if none was needed.
     package private(set) var consent: Consent?
-    /// Whether the new home has to accept its directories as they are.
+    /// Whether the new home host must be told to accept its directories as they are.
     package private(set) var needsAcceptance = false
 
-    /// Nil where the group has to wait.
+    /// Chooses the new home host and the data. Fails if the group has to wait.
     package init?(of group: VolumeGroup, consent: Consent?, _ view: VolumeView) throws(Refusal) {
         guard group.fixedMount == nil else { return nil }
         self.group = group
@@ -67,7 +67,8 @@ package struct Succession {
             && view.status(of: home)?.details.lineages != nil
     }
 
-    /// A host that hears few others is likely to be cut off itself, while the service still runs at its home.
+    /// Returns whether the user must confirm. A host that reaches only a minority is probably partitioned itself, while the
+    /// service still runs on its home host.
     package func needsConfirmation(among hosts: [ViewedHost]) -> Bool {
         hosts.isMinorityAlive && data?.held != nil
     }

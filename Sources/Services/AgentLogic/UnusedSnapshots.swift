@@ -2,8 +2,8 @@ import Primitives
 
 /// Decides when a snapshot that belongs to no volume group may be removed.
 ///
-/// The orders of a group's services arrive one at a time, so the group appears split for a moment when its home changes. The former
-/// home still needs the snapshot to find out which volumes have later writes.
+/// The orders of a group's services arrive one at a time, so the group appears split for a moment when its home host changes. The
+/// previous home host still needs the snapshot to find out which volumes have later writes.
 package struct UnusedSnapshots {
     private static let gracePeriod: MonotonicTime.Duration = .seconds(10)
 
@@ -11,6 +11,8 @@ package struct UnusedSnapshots {
 
     package init() {}
 
+    /// Returns the snapshots that have been unused for the whole grace period.
+    ///
     /// - Parameter unused: all snapshots that no group uses now.
     package mutating func removable(among unused: [String], at now: MonotonicTime) -> [String] {
         unusedSince = Dictionary(unused.map { ($0, unusedSince[$0] ?? now) }, uniquingKeysWith: min)

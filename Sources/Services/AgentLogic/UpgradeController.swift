@@ -1,12 +1,12 @@
-// Decides the steps of one host's upgrade, and of its way back.
+// Decides the steps of one host's upgrade, and of its rollback.
 //
 // Theory of operation
 //
-//   keep the former release ─► dependencies ─► trial ─► install ─► trial ─► node ─► each sidecar ─► runner
-//   └────────────── a failure changes nothing ──────┘   └────────── a failure leads back ───────────────┘
+//   save the current release ─► dependencies ─► trial ─► install ─► trial ─► node ─► each sidecar ─► runner
+//   └────────────── a failure changes nothing ──────┘   └────────── a failure rolls back ───────────────┘
 //
-//   The way back takes each of its steps even after one has failed, so that as much as possible runs again. It restores the
-//   executables before the package: apt's lock may be taken for minutes, and a lease lasts seconds.
+//   The rollback runs all its steps even after one has failed, so that as much as possible runs again. It restores the
+//   executables before the package, because apt's lock may be held for minutes, while a lease lasts seconds.
 
 package struct UpgradeController<Failure: Error> {
     package enum Daemon: Sendable, CaseIterable { case node, runner }
@@ -14,21 +14,21 @@ package struct UpgradeController<Failure: Error> {
     package enum Step: Hashable, Sendable {
         case keepFormer
         case addDependencies
-        /// Runs the new executables from where they are unpacked, apart from the host's workloads.
+        /// Test-runs the new executables from where they are unpacked, isolated from the host's workloads.
         case tryNext
-        /// The same with the former ones. If they fail too, the trial says nothing about the release.
+        /// Test-runs the previous executables in the same way. If they fail too, the failed trial says nothing about the new release.
         case tryFormer
         case install
         case tryInstalled
-        /// Looks for the processes that don't run the installed executables.
+        /// Finds the processes that aren't running the installed executables.
         case survey
         case restart(Daemon)
-        /// By its position in the last survey.
+        /// Replaces the sidecar with this index in the last survey.
         case replaceSidecar(Int)
         case restoreExecutables
-        /// Starts it unless it runs.
+        /// Starts the daemon unless it is running.
         case start(Daemon)
-        /// Ends a new sidecar that hangs in its start.
+        /// Kills a new sidecar that hangs at startup, so that the previous one can start.
         case reviveSidecar(Int)
         case restorePackage
     }
@@ -37,7 +37,8 @@ package struct UpgradeController<Failure: Error> {
         let outdated: Set<Daemon>
         let leads: [Bool]
 
-        /// - Parameter leads: for each outdated sidecar, in the order of their replacement, whether it leads a strong state.
+        /// - Parameter leads: for each outdated sidecar, in the order of replacement, whether it is the leader of a strongly
+        ///   consistent state.
         package init(outdated: Set<Daemon>, leads: [Bool]) {
             self.outdated = outdated
             self.leads = leads
@@ -63,21 +64,21 @@ package struct UpgradeController<Failure: Error> {
     private let running: [Daemon]
     private let takesLeaders: Bool
     private var steps: [Step] = [.keepFormer]
-    /// The end, should no further step fail.
+    /// The result of the upgrade if no further step fails.
     package private(set) var end = End.upgraded(leadersLeft: 0)
 
-    /// - Parameter running: the daemons that run before the upgrade, and so have to run after it.
+    /// - Parameter running: the daemons that were running before the upgrade, and so must run after it.
     package init(source: Source, running: Set<Daemon>, takesLeaders: Bool) {
         self.source = source
         self.running = Daemon.allCases.filter(running.contains)
         self.takesLeaders = takesLeaders
         if source == .package { steps.append(.addDependencies) }
         steps += source == .installed ? [] : [.tryNext, .install]
-        // A package of an earlier release restarts the daemons itself, and doesn't look whether they run.
+        // Ensure that the daemons run, because the package of an earlier release restarts them itself without checking the result.
         steps += [.tryInstalled] + self.running.map(Step.start) + [.survey]
     }
 
-    /// Nil once the upgrade is over.
+    /// The current step; nil once the upgrade is over.
     package var step: Step? { steps.first }
 
     package var isGoingBack: Bool {
@@ -87,7 +88,7 @@ package struct UpgradeController<Failure: Error> {
         }
     }
 
-    /// Takes the outcome of `step`.
+    /// Records the outcome of the current step, and advances to the next.
     package mutating func take(_ outcome: Outcome) {
         guard let step else { return }
         steps.removeFirst()

@@ -1,10 +1,10 @@
-// Decides which jobs a host's agent runs for volumes: takeovers, copies, backups, and the end of former data.
+// Decides which jobs a host's agent runs for volumes: takeovers, copies, backups, and the removal of outdated data.
 //
 // Theory of operation
 //
-//   The agent calls `decide` after each change, and starts each job that its `JobSchedule` lets run. A job that differs from all
-//   earlier ones runs at once, so each has in it whatever makes it urgent. Jobs move bytes, and ask `VolumeGate` and `CopyRules`
-//   before they send, overwrite or delete. Orders only propose a home; the lease keeps a second writer out.
+//   The agent calls `decide` after each change, and starts each job that its `JobSchedule` allows. A job that differs from all
+//   earlier ones runs immediately, so each job's value includes whatever makes it urgent. Jobs consult `VolumeGate` and `CopyRules`
+//   before they send, overwrite or delete data. Orders only propose a home host; the lease keeps a second writer out.
 
 import Identity
 import Orders
@@ -14,22 +14,24 @@ import Workloads
 
 package struct VolumeJob: Hashable, Sendable {
     package enum Kind: Hashable, Sendable {
-        /// The lease has lapsed: the host with the newest data adopts its copy, and an order names it.
+        /// The lease has expired: the host with the newest data adopts its copy, and a new order makes it the home host.
         case takeOver(by: String)
-        /// The order names an earlier epoch than the data of this host has, or than voters have promised, or it has `RivalHomes`.
+        /// Rewrite the order to name `home`, because its epoch is older than that host's data or than the voters' promise, or
+        /// because of `RivalHomes`.
         case repair(home: String)
-        /// These members get other keys of `ProjectGroups`.
+        /// Give these members new group keys (`ProjectGroups`).
         case regroup([WorkloadName: String])
-        /// The home's volumes lack a lineage, or the order's epoch.
+        /// Examine the home host's volumes, which lack a lineage or the order's epoch.
         case examine
-        /// The first of these hosts that take a snapshot get it, until there are so many instances.
+        /// Send a snapshot to the first of these hosts that accept it, until the data exists `count` times.
         case renewCopies(count: Int, among: [String])
         case sendLog(to: String, server: Int32)
-        /// The last snapshot and the copies of a group that asks for none.
+        /// Remove the last snapshot and the copies of a group that no longer requests copies.
         case dropCopies
-        /// The group goes on elsewhere, and these volumes are deleted or set aside.
+        /// Delete these volumes or set them aside, because the group now runs on another host.
         case retire([String])
-        /// These volumes, each with its id, were restored here, but their services have continued with the home's data.
+        /// Set aside these volumes, given with their lineage IDs. They were restored here, but their services have continued with
+        /// the home host's data.
         case abandonRestore([String: UInt64])
         case backUp(revision: String)
     }
@@ -38,7 +40,7 @@ package struct VolumeJob: Hashable, Sendable {
     package let volumes: [String]
     package let home: String
     package let epoch: UInt64
-    /// The longest pause of the group that the job may need.
+    /// The longest time for which the job may pause the group's services.
     package let pause: MonotonicTime.Duration
 
     init(_ kind: Kind, _ group: VolumeGroup) {
@@ -50,7 +52,7 @@ package struct VolumeJob: Hashable, Sendable {
         pause = if case .renewCopies = kind { .seconds(seconds) } else { .seconds(0) }
     }
 
-    /// Whether the job was decided for the group as it is.
+    /// Returns whether the job matches the group's current volumes, home host and epoch.
     package func isFor(_ group: VolumeGroup) -> Bool {
         group.volumes == volumes && group.home == home && group.epoch == epoch
     }
@@ -60,7 +62,7 @@ package struct VolumeJob: Hashable, Sendable {
         if case .renewCopies = kind { .seconds(9) } else { VolumeController.renewalInterval }
     }
 
-    /// The wait after a failure.
+    /// The delay before retrying after a failure.
     package var retry: MonotonicTime.Duration {
         switch kind {
         case .takeOver, .repair, .examine: .seconds(2)
@@ -71,22 +73,23 @@ package struct VolumeJob: Hashable, Sendable {
 }
 
 package struct VolumeController {
-    /// The facts of this host's disk and processes, which are newer than its status.
+    /// The state of this host's disk and processes, which is more recent than its published status.
     package struct Local {
         package var records: [VolumeRecord] = []
         package var lineages: [String: LineageRecord] = [:]
         /// The volumes whose directories exist.
         package var present: Set<String> = []
-        /// The volumes that programs write to.
+        /// The volumes that running programs are writing to.
         package var written: Set<String> = []
         /// The workloads for which this host has an operator's key.
         package var operated: Set<WorkloadName> = []
-        /// By each group's volumes: whether its last snapshot went to a new home, or is ten minutes old.
+        /// The groups, identified by their volumes, whose last snapshot was sent to a new home host (`moved`) or is ten minutes
+        /// old (`staleSnapshots`).
         package var moved: Set<[String]> = []
         package var staleSnapshots: Set<[String]> = []
-        /// By each group's volumes: the process of the PostgreSQL server that writes to them.
+        /// The process ID of the PostgreSQL server that writes to each group's volumes, keyed by those volumes.
         package var servers: [[String]: Int32] = [:]
-        /// By each group's volumes: a text that changes with the settings of a backup that is due.
+        /// The groups with a backup due, keyed by their volumes. Each value is a revision string that changes with the backup settings.
         package var dueBackups: [[String]: String] = [:]
 
         package init() {}
@@ -96,25 +99,27 @@ package struct VolumeController {
         }
     }
 
-    /// A little less than a minute, so that a copy is rarely older than one.
+    /// The interval between copies: a little less than a minute, so that a copy is rarely older than a minute.
     package static let renewalInterval = MonotonicTime.Duration.seconds(58)
-    /// The interval between the turns of two hosts that could write an order.
+    /// The delay that staggers the hosts that could write the same order, in seconds per host.
     private static let turnSeconds: UInt64 = 4
-    /// How long a new home leaves adopted volumes to their first start. A later order may still keep the service on its former
-    /// home, and volumes that had got the new epoch without running would then outrank its writes.
+    /// How long a new home host waits for the first start before it examines adopted volumes. A later order may still keep the
+    /// service on its previous home, and volumes that got the new epoch without being used would then outrank that host's writes.
     private static let firstStartDuration = MonotonicTime.Duration.seconds(8)
 
-    /// Since when each change of a home, or first examination after one, has been due.
+    /// Since when each delayed job has been due: a change of the home host, or the first examination after one.
     private var dueSince: [VolumeJob: MonotonicTime] = [:]
-    /// Whether a takeover may be near, which is worth more frequent decisions.
+    /// Whether a takeover may be imminent, so that the agent should decide more often.
     package private(set) var isTakeoverPending = false
 
-    /// Whether a job waits for its turn.
+    /// Whether a job is due but still delayed.
     package var isWaiting: Bool { !dueSince.isEmpty }
 
     package init() {}
 
-    /// - Parameter view: nil where this host is in no domain, or doesn't hear it yet.
+    /// Returns the jobs that should run now.
+    ///
+    /// - Parameter view: nil if this host isn't in a domain, or hasn't received its state yet.
     package mutating func decide(
         _ groups: [VolumeGroup], _ view: VolumeView?, _ local: Local, at now: MonotonicTime
     )
@@ -165,7 +170,7 @@ package struct VolumeController {
         return jobs
     }
 
-    // MARK: Another home
+    // MARK: Changing the home host
 
     private static func homeChange(
         of group: VolumeGroup, among groups: [VolumeGroup], _ rivals: RivalHomes, _ view: VolumeView
@@ -193,8 +198,8 @@ package struct VolumeController {
             ? nil : .regroup(changes)
     }
 
-    /// Whether other services have gone on elsewhere with the group's volumes. Each service has an order of its own, so a change
-    /// of the home may break off between two of them, or a stale order undo a part of it.
+    /// Returns whether the services of `rest` have moved to another host with the group's volumes. Each service has its own
+    /// order, so a change of the home host may be interrupted between two of them, or be partly undone by a stale order.
     private static func hasLeft(_ rest: VolumeGroup, _ group: VolumeGroup, _ view: VolumeView) -> Bool {
         guard rest.home != group.home, rest.epoch > group.epoch, view.isAlive(rest.home),
             let there = view.status(of: rest.home), group.volumes.allSatisfy(there.volumes.contains),
@@ -207,7 +212,8 @@ package struct VolumeController {
             return record.chosenOver.map { $0 >= group.epoch }
                 ?? (record.lineage?.point.epoch ?? 0 > group.epoch)
         }
-        // Earlier releases have made second volumes of one name, which stay apart until a person decides.
+        // Compare lineage IDs, because earlier releases created unrelated volumes of the same name, which stay separate until a
+        // user decides.
         return group.volumes.contains { volume in
             guard rest.volumes.contains(volume) || isTakenAlong(volume),
                 let id = there.details.lineages?[volume]?.lineage?.id
@@ -217,23 +223,23 @@ package struct VolumeController {
         }
     }
 
-    /// How long a change has to be due before this host makes it.
+    /// Returns how long a change must be due before this host makes it. Operator hosts act one after another.
     private static func turn(for kind: VolumeJob.Kind, _ view: VolumeView) -> MonotonicTime.Duration {
         var operators: [String] = view.hosts.filter { $0.isAlive && !$0.hostStatus.details.operates.isEmpty }
             .map(\.hostStatus.host)
         if case .takeOver(let successor) = kind {
             operators = operators.filter { $0 == successor } + operators.filter { $0 != successor }
         } else {
-            // A status may arrive before the order that explains it, so the first turn stays empty.
+            // Leave the first turn empty, because a status may arrive before the order that explains it.
             operators.insert("", at: 0)
         }
         var turns: Int = operators.firstIndex(of: view.list.host) ?? operators.count
-        // A member with a stale order is recognized by its key, so its repair has to come first.
+        // Delay the removal of a group key, because a member with a stale order is recognized by that key and must be repaired first.
         if case .regroup(let keys) = kind, keys.values.contains("") { turns += operators.count + 2 }
         return .seconds(UInt64(turns) * turnSeconds)
     }
 
-    // MARK: The home
+    // MARK: Jobs on the home host
 
     private static func awaitsFirstStart(_ group: VolumeGroup, _ local: Local) -> Bool {
         group.members.contains { member in
@@ -248,7 +254,8 @@ package struct VolumeController {
         let isUnexamined: Bool =
             here.contains { (local.epoch(of: $0) ?? 0) < group.epoch || local.epoch(of: $0) == nil }
             || group.dataVolumes.contains { here.contains($0) && local.lineages[$0]?.isMade != true }
-        // A home that waits sends nothing, and lets no copy go. The runner looks again for a service that is to run.
+        // A home host with a blocked volume neither sends nor drops copies. Only stopped services are examined here; the runner
+        // retries the others.
         guard !isHeld else { return group.members.allSatisfy(\.isStopped) ? [.examine] : [] }
         guard !here.isEmpty, let own = view.status(of: group.home) else { return [] }
         var jobs: [VolumeJob.Kind] = isUnexamined ? [.examine] : []
@@ -260,7 +267,7 @@ package struct VolumeController {
         if let server = local.servers[group.volumes] {
             jobs += group.logHolders(among: view.hosts).map { .sendLog(to: $0, server: server) }
         }
-        // A first copy of a database that is still setting itself up wouldn't start.
+        // Delay the first copy until the service has started, because a copy of a database that is still initializing wouldn't start.
         let isCopied: Bool = view.hosts.contains { !$0.hostStatus.details.copies(of: here).isEmpty }
         guard isCopied || !group.claims(on: own).contains(where: { $0.standing == .starting }) else {
             return jobs
@@ -268,7 +275,7 @@ package struct VolumeController {
         return jobs + [.renewCopies(count: group.copies, among: group.candidates(among: view.hosts).sorted())]
     }
 
-    // MARK: A former home
+    // MARK: Jobs on a previous home host
 
     private static func jobs(awayFromHomeOf group: VolumeGroup, _ view: VolumeView, _ local: Local)
         -> [VolumeJob.Kind]
@@ -278,16 +285,17 @@ package struct VolumeController {
             let home = view.status(of: group.home),
             volumes.allSatisfy({ (home.details.record(of: $0)?.epoch ?? 0) >= group.epoch })
         else { return [] }
-        // Unless the voters accept the order, its repair may make this host the home again.
+        // Retain the volumes until the lease's voters accept the order, because its repair may make this host the home again.
         guard RivalHomes.areLeasesSound(of: [group], view) else { return [] }
-        // After a move they are the second copy, until there is a newer one.
+        // After a move, retain the volumes as the second copy until a newer copy exists.
         let isCopied: Bool = view.hosts.contains {
             $0.hostStatus.details.copies(of: volumes).contains { $0.epoch >= group.epoch }
         }
         return group.copies == 1 || !local.moved.contains(group.volumes) || isCopied ? [.retire(volumes)] : []
     }
 
-    /// A restore that was interrupted before its order leaves data that would outrank the copies at the next failover.
+    /// Returns a job that sets aside data from a restore that was interrupted before its order was sent. That data would
+    /// otherwise outrank the copies at the next failover.
     private static func abandonment(in group: VolumeGroup, _ view: VolumeView, _ local: Local) -> [VolumeJob
         .Kind]
     {
@@ -305,7 +313,7 @@ package struct VolumeController {
         return restored.isEmpty ? [] : [.abandonRestore(restored)]
     }
 
-    /// This host's volumes of an earlier epoch, and those whose other record was lost with its disk.
+    /// Returns this host's volumes from an earlier epoch than the group's, including those whose volume record was lost with its disk.
     package static func formerVolumes(of group: VolumeGroup, _ local: Local) -> [String] {
         group.volumes.filter { volume in
             if let epoch = local.epoch(of: volume) {

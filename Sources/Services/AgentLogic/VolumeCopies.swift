@@ -1,7 +1,7 @@
-// Where a workload's volumes and their copies lie, the newest first: by epoch, then by when each was last in use. Pure.
+// The locations of a workload's volumes and their copies, newest first: by epoch, then by when each was last in use. Does no I/O.
 //
-// A volume that a program uses is as new as that host was heard last. A copy is never newer than the volume that it came
-// from. A host of an earlier release doesn't say when a volume was in use; what it has counts as older than all else.
+// A volume that a program is using is as recent as the last contact with its host. A copy is never newer than the volume that it
+// came from. A host of an earlier release doesn't report when a volume was in use, so its data ranks oldest.
 
 import Identity
 import Placement
@@ -12,38 +12,38 @@ package struct VolumeCopies {
     package struct Copy: Equatable, Sendable {
         package enum Standing {
             case here
-            /// The host doesn't answer.
+            /// The host isn't responding.
             case silent
-            /// An operator has declared the host gone.
+            /// An operator has declared the host permanently off.
             case off
         }
 
         package let host: String
         package let standing: Standing
-        /// In seconds since 1970; nil where that isn't known.
+        /// When the data was last in use, in seconds since 1970; nil if that is unknown.
         package let usedAt: Int?
-        /// Nil for a volume that no order has claimed, such as one that was restored: its time alone decides.
+        /// The data's epoch; nil for a volume that no order has claimed, such as a restored one, which is ranked by its time alone.
         var epoch: UInt64?
-        /// Nil for the volumes themselves.
+        /// The copy's record; nil if this entry is the volumes themselves instead of a copy.
         package var held: VolumeRecord?
-        /// Whether the volumes were made of a copy, and haven't been in use since. The move or takeover may have broken off.
+        /// Whether the volumes were created from a copy and haven't been used since. The move or takeover may have been interrupted.
         var isAdopted = false
-        /// The ids of the volumes that pass their gate.
+        /// The lineage IDs of the volumes that `VolumeGate` hasn't blocked.
         var ids: Set<UInt64> = []
         /// The volumes that the services have gained since the copy was made. They would start empty.
         package var lacking: [String] = []
-        /// For volumes that a failover has made of a copy, the time of that copy.
+        /// For volumes that a failover created from a copy, the time of that copy.
         var copiedAt: Int?
     }
 
     package let all: [Copy]
-    /// The copies that lack a volume, the newest first. Only a user may choose them.
+    /// The copies that lack a volume, newest first. Only a user may choose them.
     private let partial: [Copy]
     private let now: Int
 
     /// - Parameters:
-    ///   - users: workloads that have one of the volumes.
-    ///   - former: the last host statuses of hosts that were given up.
+    ///   - users: the workloads that use one of the volumes.
+    ///   - former: the last statuses of hosts that were declared off.
     ///   - seen: when each host was last seen, in seconds since 1970.
     package init(
         of volumes: [String], users: Set<WorkloadName>, on hosts: [ViewedHost], former: [HostStatus],
@@ -58,11 +58,12 @@ package struct VolumeCopies {
             }
             if isUsed, let time = standing == .here ? now : seen[hostStatus.host] { times.append(time) }
             let records: [LineageRecord] = here.compactMap { hostStatus.details.lineages?[$0] }
-            // A first start gives the lineage its epoch at once. The other record follows within seconds, if the order lasts.
+            // Include the lineage's epoch, which a first start sets immediately. The volume record follows within seconds, if the
+            // order stays current.
             let started: UInt64 =
                 records.filter { $0.hold == nil && $0.chosenOver == nil }.compactMap(\.lineage?.point.epoch)
                 .max() ?? 0
-            // A former home keeps a record without an epoch through a restore.
+            // Include the epoch that a restore replaced, because a previous home host's volume record has no epoch after a restore.
             let restored: UInt64 = records.compactMap(\.restoredOver).max() ?? 0
             let epoch: UInt64? = here.compactMap { hostStatus.details.record(of: $0)?.epoch }.max().map {
                 max($0, started, restored)
@@ -70,7 +71,8 @@ package struct VolumeCopies {
             var copy = Copy(host: hostStatus.host, standing: standing, usedAt: times.max(), epoch: epoch)
             copy.isAdopted = records.contains { $0.chosenOver != nil }
             copy.ids = Set(records.filter { $0.hold == nil }.compactMap(\.lineage?.id))
-            // An adoption ends its copy. While the host has one, that is newer, or the adoption has broken off between two volumes.
+            // Adoption removes its copy. If the host still has one, that copy is newer or the adoption was interrupted between
+            // two volumes, so ignore the volumes.
             let isUnfinished: Bool = hostStatus.details.copies(of: volumes).contains { held in
                 held.lineages.values.contains { copy.ids.contains($0.id) }
             }
@@ -109,9 +111,10 @@ package struct VolumeCopies {
         self.now = now
     }
 
-    /// `mesh volume accept` and a restore give the data a later epoch than its order has, which only lineages show.
+    /// Returns a copy's epoch, including that of its lineages, because `mesh volume accept` and a restore give the data a later
+    /// epoch than its order has.
     private static func epoch(of copy: VolumeRecord, among all: [VolumeRecord]) -> UInt64 {
-        // A host of 0.2.0 stores no lineages, but its copy follows those that the same home has sent before.
+        // A 0.2.0 host stores no lineages, so use those of earlier copies from the same home host.
         let known: [VolumeRecord] =
             copy.lineages.isEmpty
             ? all.filter { $0.source == copy.source && $0.epoch == copy.epoch && $0.time <= copy.time }
@@ -120,7 +123,8 @@ package struct VolumeCopies {
     }
 
     private static func ranked(_ live: [Copy], _ held: [Copy], home: String) -> [Copy] {
-        // A service that was applied again while its last home was silent goes on in an earlier epoch than that host's volumes have.
+        // Cap the epoch of stale volumes, because a service that was reapplied while its last home host was unresponsive
+        // continues in an earlier epoch than that host's volumes have.
         let fromHome: Copy? = held.filter { $0.held?.source == home }.max { $0.usedAt ?? 0 < $1.usedAt ?? 0 }
         func epoch(of copy: Copy) -> UInt64? {
             guard let epoch = copy.epoch, copy.held == nil, copy.host != home, let used = copy.usedAt,
@@ -130,7 +134,8 @@ package struct VolumeCopies {
         }
         let highest = (live + held).compactMap(epoch).max() ?? 0
         func rank(_ copy: Copy) -> (UInt64, Int, UInt64, Int) {
-            // The time of an adoption says nothing about the data, which is no newer than the volumes that it came from.
+            // Rank adopted data just below its origin, because it is no newer than the volumes that it came from, whenever it was
+            // adopted.
             if copy.isAdopted,
                 let origin = live.first(where: {
                     !$0.isAdopted && $0.standing == .here && !$0.ids.isDisjoint(with: copy.ids)
@@ -150,19 +155,19 @@ package struct VolumeCopies {
         return (live + held).sorted { rank($0) != rank($1) ? rank($0) > rank($1) : $0.host < $1.host }
     }
 
-    /// The newest copy on a host that may run the workload now, other than `host`.
+    /// Returns the newest data on a live host other than `host`.
     package func living(but host: String) -> Copy? { all.first { $0.standing == .here && $0.host != host } }
 
-    /// Whether another host has data that a restore or a failover has put there for these volumes' next start.
+    /// Returns whether a host other than `host` has data that a restore or a failover has prepared for these volumes' next start.
     package func isRestored(besides host: String) -> Bool { all.contains { $0.isAdopted && $0.host != host } }
 
-    /// The data that a user may accept in place of the home's: the newest copy, or else one that lacks a volume.
+    /// Returns the data that a user may accept instead of that on `host`: the newest complete copy, or else one that lacks a volume.
     package func acceptable(but host: String) -> Copy? {
         living(but: host) ?? partial.first { $0.standing == .here && $0.host != host }
     }
 
-    /// The data with which the workload starts once a person has given its home up, without further confirmation: the newest
-    /// there is, or the newest of the copies that its file asks for.
+    /// Returns the data with which the workload starts, without further confirmation, once a user has declared its home host
+    /// lost: the newest data overall, or the newest of the copies that its config requests.
     package func successor(of home: String, isCopied: Bool) -> Copy? {
         guard let copy = living(but: home), copy.lacking.isEmpty else { return nil }
         let isAskedFor: Bool = isCopied && (copy.held != nil || copy.isAdopted)

@@ -1,13 +1,14 @@
-// Decides whether the directory of a volume is the volume: no program starts on empty or older data, and none of it is sent.
+// Verifies that a volume's directory holds the expected data, so that no program starts on empty or older data, and no such data
+// is copied.
 
 import Placement
 
 package struct VolumeGate {
-    /// A volume's directory, as it is now.
+    /// The observed state of a volume's directory.
     package struct Sighting: Hashable, Sendable {
         package var marker: VolumeMarker?
         package var isEmpty: Bool
-        /// See `LineageRecord.disks`.
+        /// The disks that are mounted inside the volume. See `LineageRecord.disks`.
         package var disks: [String] = []
 
         package init(marker: VolumeMarker?, isEmpty: Bool) {
@@ -16,27 +17,30 @@ package struct VolumeGate {
         }
     }
 
-    /// A record names so many disks inside its volume, since it travels in each status.
+    /// The maximum number of disks recorded per volume. The limit is needed because the record is part of every host status.
     package static let disksMaximum = 16
 
-    /// Nil where the directory is missing.
+    /// The state of the volume's directory; nil if the directory is missing.
     package var sighting: Sighting?
     /// The volume's copies, and its directories on other hosts.
     package var others: [VolumeInstance] = []
-    /// Whether a program uses the directory, or has just ended. It then runs on, and holders keep what it lacks.
+    /// Whether a program is using the directory, or has just exited. If so, the program may continue, and other hosts retain the
+    /// data that the directory lacks.
     package var isInUse = false
-    /// Whether anything but its record shows that this host has had the volume.
+    /// Whether there is evidence, other than its lineage record, that this host has had the volume.
     package var wasHere = false
-    /// Whether the order was written for another machine of this host's name.
+    /// Whether the order was written for another machine with this host's name.
     package var isOtherMachine = false
-    /// The epoch of the order that makes this host the home; nil where none is known to.
+    /// The epoch of the order that makes this host the volume's home; nil if no such order is known.
     package var epoch: UInt64?
 
     package init(sighting: Sighting?) { self.sighting = sighting }
 
-    /// - Parameter nonce: a random number, for a new id or point.
-    /// - Returns: the record as it is to be stored, with a hold where the volume must not be used. Without a hold, the
-    ///   directory has to get `markerToWrite` first.
+    /// Checks the directory against its stored record.
+    ///
+    /// - Parameter nonce: a random number, for a new lineage ID or point.
+    /// - Returns: the record to store, with a `hold` if the volume must not be used. If there is no hold, `markerToWrite` must
+    ///   first be written to the directory.
     package func examine(_ stored: LineageRecord?, nonce: UInt64) -> LineageRecord {
         var record: LineageRecord = stored ?? LineageRecord()
         record.hold = record.lineage == nil ? identify(&record, nonce: nonce) : recognize(&record)
@@ -63,7 +67,8 @@ package struct VolumeGate {
         return record
     }
 
-    /// For a volume without a record: a new one, one of an earlier release, or one whose record is lost.
+    /// Assigns a lineage to a volume without a record: a new one, one of an earlier release, or one whose record was lost.
+    /// Returns a hold if its data seems to be missing.
     private func identify(_ record: inout LineageRecord, nonce: UInt64) -> LineageRecord.Hold? {
         if let marker = sighting?.marker, others.contains(where: { $0.lineage?.id == marker.id }) {
             record.lineage = Lineage(id: marker.id, point: marker.point)
@@ -90,7 +95,8 @@ package struct VolumeGate {
             guard marker.point == marked || marked.isLower(than: marker.point) else {
                 return .init(.older, host: holder)
             }
-            // The marker is written first, and the record may lie on a disk that was set back alone.
+            // Adopt a later point from the marker, because the marker is written first, and the record's disk alone may have been
+            // rolled back.
             if lineage.point.isLower(than: marker.point) { record.lineage?.point = marker.point }
             record.marked = marker.point
         }
@@ -99,7 +105,7 @@ package struct VolumeGate {
         return isEmptied ? .init(.emptied, host: holder) : nil
     }
 
-    /// Another instance that has writes which this one lacks, and that nobody has decided against.
+    /// Returns a hold if another copy of the volume has writes that this directory lacks, unless that copy was explicitly overruled.
     private func rival(of record: LineageRecord) -> LineageRecord.Hold? {
         guard let own = record.lineage else { return nil }
         for other in others {
@@ -112,26 +118,29 @@ package struct VolumeGate {
             } else if other.isCopy ? lineage.point.epoch >= own.point.epoch : other.isSuccessor(of: own) {
                 return .init(.foreign, host: other.host)
             } else if other.isChosen, own.point.isLower(than: lineage.point) {
-                // A copy that a person has restored has a new id, and keeps its point.
+                // A copy that a user has restored has a new lineage ID, but retains its point.
                 return .init(.behind, host: other.host)
             }
         }
         return nil
     }
 
-    /// Whether both sides of a partition have chosen a home for one epoch, and the order names this one. See `RivalHomes`.
+    /// Returns whether both sides of a partition have chosen a home host for the same epoch, and the order names this host. See
+    /// `RivalHomes`.
     private func hasWon(_ record: LineageRecord, against other: Lineage) -> Bool {
         guard let epoch, let own = record.lineage, !other.descends(from: own) else { return false }
-        // An adopted copy that hasn't been in use is only an older state of the other home's data.
+        // An adopted copy of the same lineage can't win before it is used, because it is only an older state of the other home
+        // host's data.
         if let over = record.chosenOver {
             return own.id != other.id && [epoch, over + 1].allSatisfy { $0 == other.point.epoch }
         }
         return record.wasChosen && own.point.epoch == other.point.epoch && own.point.epoch <= epoch
     }
 
-    /// Takes the directory as the volume, whatever it holds. Its new id makes every holder set its copy aside.
+    /// Returns a record that accepts the directory as the volume, whatever it contains. The new lineage ID makes every other host
+    /// set its copy aside.
     ///
-    /// - Parameter highest: the highest epoch of the order and of all instances.
+    /// - Parameter highest: the highest epoch of the order and of all the volume's copies and directories.
     package func accept(_ stored: LineageRecord?, over highest: UInt64, nonce: UInt64) -> LineageRecord {
         let epoch: UInt64 = max(highest, stored?.lineage?.point.epoch ?? 0)
         var record = LineageRecord()
@@ -145,11 +154,11 @@ package struct VolumeGate {
 }
 
 extension LineageRecord {
-    /// The record of a volume that was made of a copy.
+    /// Creates the record of a volume that was created from a copy.
     ///
     /// - Parameters:
-    ///   - lineage: the copy's; nil where an earlier release has sent it.
-    ///   - highest: the highest epoch of the order and of all instances.
+    ///   - lineage: the copy's lineage; nil if an earlier release sent the copy.
+    ///   - highest: the highest epoch of the order and of all the volume's copies and directories.
     package init(adopting lineage: Lineage?, over highest: UInt64, nonce: UInt64) {
         self.init()
         self.lineage = lineage ?? Lineage(id: nonce, point: VolumePoint(epoch: 0, number: 0, nonce: nonce))
@@ -157,7 +166,7 @@ extension LineageRecord {
         isMade = true
     }
 
-    /// The marker that the directory has to get before this record is stored; nil where it has it.
+    /// The marker that must be written to the directory before this record is stored; nil if none is needed.
     package var markerToWrite: VolumeMarker? {
         guard hold == nil, isMade, let lineage, marked?.epoch != lineage.point.epoch else { return nil }
         return lineage.marker

@@ -23,12 +23,12 @@ package struct VolumeGroup {
     package init(members: [Member]) { self.members = members }
 
     package var home: String { members[0].spec.placement.home }
-    /// As `NAMESPACE/NAME`.
+    /// The members' volumes, as `NAMESPACE/NAME`.
     package var volumes: [String] { Set(members.flatMap(\.spec.volumes)).sorted() }
-    /// Those of its volumes that have a lineage.
+    /// The group's data volumes, which are those that have a lineage.
     package var dataVolumes: [String] { Set(members.flatMap(\.spec.dataVolumes)).sorted() }
     package var mounts: [Mount] { members.flatMap(\.spec.mounts) }
-    /// A mount that keeps the group on its home.
+    /// A mount that can't move, and so keeps the group on its home host.
     package var fixedMount: Mount? { mounts.first(where: \.isFixed) }
     package var namespace: String { members[0].spec.workload.namespace }
     package var workloads: [String] { members.map(\.spec.workload.description) }
@@ -41,13 +41,13 @@ package struct VolumeGroup {
     }
     package var epoch: UInt64 { members.map(\.spec.placement.data.epoch).max() ?? 0 }
 
-    /// The sets of members that share volumes.
+    /// The group divided into the sets of members that share volumes.
     package var parts: [VolumeGroup] { VolumeGroup.parts(of: members) }
     package var hasSeveralParts: Bool { members.count > 1 && key != nil && parts.count > 1 }
-    /// See `ProjectGroups`.
+    /// The group key that joins several parts of a project, if any. See `ProjectGroups`.
     var key: String? { members.map(\.spec.placement.data.group).first { !$0.isEmpty } }
 
-    /// The volumes and keys that join its members.
+    /// The volume names and group keys that connect the members.
     var ties: Set<String> { Set(members.flatMap { VolumeGroup.ties(of: $0.spec) }) }
 
     package static func all(of members: [Member]) -> [VolumeGroup] { joining(members, by: ties(of:)) }
@@ -79,19 +79,19 @@ package struct VolumeGroup {
         parts.first { $0.volumes.contains(volume) } ?? self
     }
 
-    /// Whether the files of all members let them run there.
+    /// Returns whether the host satisfies the placement conditions of all members.
     package func fits(_ host: HostStatus) -> Bool {
         members.allSatisfy { $0.spec.placement.conditions.allSatisfy(host.meets) }
     }
 
-    /// Whether the host's release can have the group's data.
+    /// Returns whether the host's release supports storing the group's data.
     package func isUnderstood(by host: HostStatus) -> Bool {
         host.details.copiesVolumes
             && (host.details.lineages != nil || !mounts.contains(where: \.isRedirected))
             && (host.details.generation >= HostStatus.Details.projectsGeneration || !hasSeveralParts)
     }
 
-    /// Why that host couldn't start a member, in its own words; nil where it knows of no reason.
+    /// Returns the reason that `host` reports for being unable to start a member, or nil if it reports none.
     package func obstacle(on host: HostStatus) -> String? {
         members.compactMap { host.refusals[$0.spec.workload] }.first { $0.kind == .obstacle }?.reason
             ?? host.details.copies(of: volumes).map(\.trouble).first { !$0.isEmpty }
@@ -102,8 +102,8 @@ package struct VolumeGroup {
             \.value)
     }
 
-    /// The hosts that could have a copy, the best first: those that have one, then those with the least work. A takeover needs a
-    /// host that can start the group, so those go first for it.
+    /// Returns the hosts that could store a copy, best first: those that have one, then those with the fewest instances. With
+    /// takeover, hosts that can start the group come before those that can't.
     package func candidates(among hosts: [ViewedHost]) -> [String] {
         let volumes = volumes
         func hasCopy(_ hostStatus: HostStatus) -> Bool { !hostStatus.details.copies(of: volumes).isEmpty }
@@ -121,7 +121,7 @@ package struct VolumeGroup {
         }.sorted { rank($0) < rank($1) }.map(\.host)
     }
 
-    /// The hosts with the newest copies, which get PostgreSQL's log.
+    /// Returns the hosts with the newest copies, which receive PostgreSQL's log.
     package func logHolders(among hosts: [ViewedHost]) -> [String] {
         let holders = hosts.filter { $0.isAlive && $0.hostStatus.host != home }.compactMap { host in
             host.hostStatus.details.copies(of: volumes).first { $0.source == home && $0.epoch >= epoch }
@@ -130,8 +130,9 @@ package struct VolumeGroup {
         return holders.sorted { $0.time > $1.time }.prefix(copies - 1).map(\.host)
     }
 
-    /// A host that has had all the volumes in a later epoch than the order names: a former home that was cut off has changed
-    /// the order before it heard of its successor. It is the home itself if a restore there has replaced that host's data.
+    /// Returns a host that has used all the volumes in a later epoch than the order's. That happens if a partitioned previous
+    /// home host changed the order before it learned of its successor. Returns the home host itself if a restore there has
+    /// replaced that host's data.
     package func hostWithLaterData(among hosts: [ViewedHost]) -> String? {
         let epochs = hosts.map { host in
             (host: host, epoch: volumes.map { host.hostStatus.details.record(of: $0)?.epoch ?? 0 }.min() ?? 0)
@@ -145,7 +146,8 @@ package struct VolumeGroup {
         return own.isAlive ? home : nil
     }
 
-    /// A restore on the home leaves the order's epoch as it is, so only the lineages show the later one.
+    /// Returns whether the host's data has superseded `epoch`. Lineages are checked, because a restore on the home host doesn't
+    /// change the order's epoch.
     private func hasReplaced(epoch: UInt64, on host: HostStatus) -> Bool {
         !dataVolumes.isEmpty && !host.waits(for: dataVolumes)
             && dataVolumes.allSatisfy { host.nextEpoch(of: $0) ?? 0 > epoch }

@@ -1,4 +1,4 @@
-// The homes of volumes during one command: those of the current orders, and those that the command has chosen.
+// Tracks the home hosts of volumes during one command: those in the current orders, and those that the command has chosen.
 
 import Identity
 import Orders
@@ -6,7 +6,7 @@ import Placement
 import Workloads
 
 package struct VolumeHomes {
-    /// A volume has several homes only in a `VolumeSplit`.
+    /// The home hosts of each volume. A volume has several only in a `VolumeSplit`.
     private var homes: [String: Set<String>] = [:]
     private var ordered: [WorkloadName: PlacedList.Work] = [:]
     private var applied: [WorkloadName: WorkloadSpec] = [:]
@@ -15,12 +15,12 @@ package struct VolumeHomes {
 
     /// For each workload that can share its project's snapshots, all those that it would share them with.
     private var projects: [WorkloadName: HomeGroup] = [:]
-    /// The home of each workload whose group has been placed.
+    /// The home host of each workload whose group has been placed.
     var decided: [WorkloadName: String] = [:]
-    /// How many new workloads each host has got.
+    /// The number of new workloads assigned to each host.
     var chosen: [String: Int] = [:]
 
-    /// - Parameter applied: the specs that are about to be ordered, without the volumes that mesh generates.
+    /// - Parameter applied: the specs that are about to be deployed, without the volumes that mesh generates.
     package init(standing works: [PlacedList.Work], applied: [WorkloadSpec]) {
         for work in works where !work.home.isEmpty {
             ordered[work.workload] = work
@@ -29,7 +29,7 @@ package struct VolumeHomes {
         update(applied)
     }
 
-    /// Takes later forms of the applied specs, which have the same volumes.
+    /// Replaces the applied specs with updated versions, which have the same volumes.
     package mutating func update(_ specs: [WorkloadSpec]) {
         for spec in specs where spec.needsHome {
             applied[spec.workload] = spec
@@ -37,7 +37,7 @@ package struct VolumeHomes {
         }
     }
 
-    /// Finds the services that are to share a home, among the applied ones and those that have an order.
+    /// Finds the services that should share a home host, among the applied ones and those that are already deployed.
     package mutating func findProjects(besides current: [WorkloadSpec], among hosts: [ViewedHost]) {
         let namespaces = Set(applied.keys.map(\.namespace))
         var specs: [WorkloadSpec] =
@@ -50,7 +50,7 @@ package struct VolumeHomes {
         }
         for index in specs.indices {
             specs[index].placement.home = ""
-            // A backup without a password gets the key of its destination, but only later in the plan.
+            // Assign the destination's key to a backup without a password now, because the plan does so only later.
             guard let backup = specs[index].placement.data.backup, backup.usedKeyID.isEmpty else { continue }
             let key: String = keys[[specs[index].workload.namespace, backup.repository]] ?? ""
             specs[index].placement.data.backup?.keyID = key
@@ -63,11 +63,12 @@ package struct VolumeHomes {
 
     package func project(of name: WorkloadName) -> HomeGroup? { projects[name] }
 
-    /// The host that has most of the volumes of the workload's project; nil if none has a home, or the project may not run there.
+    /// Returns the host that has most of the volumes of the workload's project, or nil if none has a home host or the project may
+    /// not run there.
     package func projectHome(of name: WorkloadName, _ view: VolumeView) -> String? {
         guard let project = projects[name] else { return nil }
         var known: [String] = project.volumes.compactMap { homes[$0]?.min() }
-        // Data may have outlived its orders.
+        // Fall back to existing data, which may have outlived its orders.
         if known.isEmpty {
             known = project.volumes.compactMap { view.copies(of: [$0], home: "").all.first?.host }
         }
@@ -82,13 +83,14 @@ package struct VolumeHomes {
         for volume in volumes where !home.isEmpty { homes[volume, default: []].insert(home) }
     }
 
-    /// The hosts that have all of these volumes that have a home; nil if none has one.
+    /// Returns the hosts that are a home of all these volumes, ignoring volumes without one. Returns nil if none has a home host.
     package func hosts(of volumes: [String]) -> Set<String>? {
         let known: [Set<String>] = volumes.compactMap { homes[$0] }
         return known.first.map { known.reduce($0) { $0.intersection($1) } }
     }
 
-    /// The workload, and all applied ones that volumes tie to it. The halves of an existing split are separate groups.
+    /// Returns the workload together with all applied workloads that share volumes with it. The two sides of an existing
+    /// `VolumeSplit` stay separate groups.
     package func group(of spec: WorkloadSpec) -> HomeGroup {
         var found: [WorkloadName: WorkloadSpec] = [spec.workload: spec]
         var rest: [WorkloadSpec] = [spec]
@@ -121,12 +123,12 @@ package struct VolumeHomes {
         Set([first, second].compactMap { home(of: $0, with: volume) }).count == 2
     }
 
-    /// A volume of the group that the current orders place on several hosts.
+    /// Returns a volume of the group that the current orders place on several hosts, if any.
     func split(in group: HomeGroup) -> VolumeSplit? {
         VolumeSplit.all(in: Array(ordered.values)).first { group.volumes.contains($0.volume) }
     }
 
-    /// A home of each of these volumes that has one.
+    /// Returns one home host for each of these volumes that has any.
     func each(of volumes: [String]) -> [(volume: String, host: String)] {
         Set(volumes).sorted().compactMap { volume in homes[volume]?.min().map { (volume, $0) } }
     }

@@ -4,24 +4,24 @@ import Placement
 
 package struct VolumeInstance: Hashable, Sendable {
     package let host: String
-    /// Nil where an earlier release has written it.
+    /// The data's lineage; nil if an earlier release wrote it.
     package let lineage: Lineage?
-    /// Nil for the volume's directory.
+    /// The copy's record; nil if this is the volume's directory.
     package let copy: VolumeRecord?
     /// Whether the directory was adopted or restored, and hasn't been in use since.
     package let isChosen: Bool
-    /// Whether another host has written it, as the volume's home.
+    /// Whether the data was written by another host as the volume's home.
     let isOfOtherHome: Bool
 
     package var isCopy: Bool { copy != nil }
     var isFilledCopy: Bool { (copy?.bytes ?? 0) > 0 }
 
-    /// Whether a later home has used this directory in place of that lineage.
+    /// Returns whether this directory has been used in a later epoch than `other`, and so has replaced that lineage.
     func isSuccessor(of other: Lineage) -> Bool {
         !isChosen && (lineage?.point.epoch ?? 0) > other.point.epoch
     }
 
-    /// All instances of a volume but the directory on `own`, the newest copies first.
+    /// Returns all copies and directories of a volume except the directory on `own`, with the newest copies first.
     package static func all(of volume: String, on hosts: [HostStatus], besides own: String)
         -> [VolumeInstance]
     {
@@ -34,7 +34,7 @@ package struct VolumeInstance: Hashable, Sendable {
         }
         let directories: [VolumeInstance] = hosts.compactMap { status in
             let record: LineageRecord? = status.details.lineages?[volume]
-            // A former home keeps its hold after a late mount. The volume's other record lies on that disk, and returns with it.
+            // A previous home host's hold persists after a late mount, so detect the disk by the volume record, which is stored on it.
             let hasDisk: Bool = status.details.record(of: volume) != nil
             guard status.host != own, status.volumes.contains(volume),
                 record.map({ $0.isMade && ($0.hold?.reason != .missing || hasDisk) }) ?? hasDisk

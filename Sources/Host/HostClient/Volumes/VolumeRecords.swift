@@ -1,4 +1,4 @@
-// This host's files of `VolumeRecord`, from which the runner tells the other hosts.
+// Reads and writes this host's `VolumeRecord` files, which the runner reports to the other hosts.
 
 import AgentLogic
 import Glibc
@@ -16,7 +16,7 @@ package struct VolumeRecords {
         self.paths = paths
     }
 
-    /// In milliseconds since 1970.
+    /// The current time in milliseconds since 1970.
     package static var clock: UInt64 { UInt64(clamping: WallTime.current().milliseconds) }
 
     package var all: [VolumeRecord] {
@@ -30,7 +30,7 @@ package struct VolumeRecords {
         all.first { !$0.isCopy && $0.volumes == [volume] }
     }
 
-    /// The copies that hold any of these volumes, the newest first.
+    /// Returns the records of the copies that contain any of these volumes, newest first.
     package func copies(of volumes: [String]) -> [VolumeRecord] {
         all.filter { $0.isCopy && $0.volumes.contains(where: volumes.contains) }
             .sorted { ($0.epoch, $0.time) > ($1.epoch, $1.time) }
@@ -42,7 +42,7 @@ package struct VolumeRecords {
         try KeyFiles.replace(file(record), record.item.encoded(), draft: draft)
     }
 
-    /// Changes the record of a volume, which several jobs may do at once.
+    /// Changes a volume's record under a lock, because several jobs may do so concurrently.
     package func update(_ volume: String, _ change: (inout VolumeRecord) -> Void) throws {
         try PrivateDirectory.make(paths.volumeRecordsDirectory, in: paths)
         let lock = open(paths.volumeRecordsDirectory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
@@ -58,7 +58,7 @@ package struct VolumeRecords {
         if unlink(file(record)) == 0 { Durable.syncName(file(record)) }
     }
 
-    /// The volume is gone, or has content that no order knows of.
+    /// Deletes a volume's records. Called when the volume was deleted, or has content that no deployment order knows of.
     package func forget(_ volume: String) {
         unlink(paths.frozenMark(of: volume))
         LineageRecords(paths: paths).forget(volume)
@@ -71,7 +71,7 @@ package struct VolumeRecords {
 }
 
 extension VolumeRecord {
-    /// `42s`
+    /// The record's age as text, such as `42s`.
     package var age: String {
         Amount.duration(seconds: max(0, WallTime.currentSeconds() - Int(time / 1_000)))
     }

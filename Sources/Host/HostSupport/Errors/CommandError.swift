@@ -1,4 +1,4 @@
-/// Why a command failed: what, with which value, and what to do.
+/// A command's failure: a description of the problem, advice for the user, and the exit code.
 package struct CommandError: Error, Equatable {
     package let what: String
     /// The advice to the user; empty if there is none.

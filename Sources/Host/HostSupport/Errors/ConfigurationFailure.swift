@@ -4,7 +4,7 @@ import Workloads
 package struct ConfigurationProblem: Error, Hashable, Sendable {
     /// The file with the problem, if it isn't the one that the user named.
     package let file: String?
-    /// From 1.
+    /// The line number, starting at 1.
     package let line: Int
     package let error: ConfigurationError
 
@@ -19,7 +19,7 @@ package struct ConfigurationProblem: Error, Hashable, Sendable {
     }
 }
 
-/// All that is wrong with a config file, a line each: `FILE:LINE: what, with the value; the fix`.
+/// All errors in a config file, printed one per line as `FILE:LINE: problem; fix`.
 package struct ConfigurationFailure: Error, Sendable, CustomStringConvertible {
     package let file: String
     package let problems: [ConfigurationProblem]

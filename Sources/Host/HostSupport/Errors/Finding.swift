@@ -2,9 +2,9 @@
 package struct Finding: Equatable {
     package enum State: String {
         case ok
-        /// Something works less well, or not for everybody.
+        /// A warning: something is degraded, or doesn't work for all users.
         case note
-        /// Something doesn't work, or wouldn't when it is needed.
+        /// An error: something doesn't work, or wouldn't when it is needed.
         case bad
     }
 

@@ -1,7 +1,7 @@
 import CLinuxShims
 import Glibc
 
-/// A file of a snapshot, closed with its last use.
+/// An open file of a snapshot. The descriptor is closed when the last reference is released.
 package final class CopiedFile {
     private let path: String
     package let descriptor: Int32
@@ -18,7 +18,7 @@ package final class CopiedFile {
 
     deinit { if descriptor >= 0 { close(descriptor) } }
 
-    /// A file or directory in this directory, for reading. No link is followed, and no device opened.
+    /// Opens a regular file or a subdirectory of this directory for reading. Symlinks aren't followed, and devices aren't opened.
     package func child(_ name: [UInt8]) -> CopiedFile? {
         var status = stat()
         guard fstatat(descriptor, name.terminated, &status, AT_SYMLINK_NOFOLLOW) == 0,
@@ -31,7 +31,7 @@ package final class CopiedFile {
 
     package func child(_ name: String) -> CopiedFile? { child(Array(name.utf8)) }
 
-    /// The file's first `count` bytes, or all of a shorter file.
+    /// Returns the file's first `count` bytes, or all of a shorter file.
     package func head(_ count: Int) -> [UInt8] {
         (try? FileContent.read(descriptor, named: path, atMost: count)) ?? []
     }
@@ -46,7 +46,7 @@ package final class CopiedFile {
     }
 
     package func write(_ bytes: [UInt8], at offset: Int) throws {
-        // A short write doesn't set errno.
+        // Preset errno, because a short write doesn't set it.
         errno = ENOSPC
         guard pwrite(descriptor, bytes, bytes.count, offset) == bytes.count else {
             throw DiskSpace.failure(path)

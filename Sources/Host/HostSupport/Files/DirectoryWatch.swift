@@ -1,12 +1,13 @@
-// The names that have changed in some directories, as inotify(7) reports them.
+// Collects the names that have changed in a set of directories, using inotify(7).
 //
-// The kernel reports no write by a mapping or by AIO until its file is closed, and none through a name in another directory.
+// The kernel doesn't report writes through a memory mapping or AIO until the file is closed, nor writes through a hard link in
+// another directory.
 
 import Glibc
 import SystemIO
 
 package final class DirectoryWatch {
-    /// The reason why changes can't be followed.
+    /// The reason why changes can't be tracked.
     package struct Obstacle: Error {
         package let reason: CommandError
     }
@@ -17,21 +18,21 @@ package final class DirectoryWatch {
     ]
     private static let events = UInt32(
         IN_MODIFY | IN_ATTRIB | IN_CLOSE_WRITE | IN_MOVED_FROM | IN_MOVED_TO | IN_CREATE | IN_DELETE)
-    /// With more changed names than this, a scan of everything costs little more.
+    /// The maximum number of changed names to track. Beyond that, a full scan costs little more.
     package static let namesMaximum = 100_000
     private static let bufferBytes = 64 << 10
 
-    /// Has input when `drain` is due.
+    /// The inotify descriptor, which becomes readable when `drain` should be called.
     package let descriptor: Int32
     private let watchesMaximum: Int
     private var nodes: [Int32: UInt64] = [:]
-    /// By the directory's node. An empty name stands for the directory itself.
+    /// The changed names, keyed by the directory's node. An empty name means the directory itself.
     private var changes: [UInt64: Set<[UInt8]>] = [:]
     private var count = 0
     private var isLost = false
     private let buffer = UnsafeMutableRawPointer.allocate(byteCount: bufferBytes, alignment: 8)
 
-    /// Half of the user's watches, since other programs need some.
+    /// The number of watches that mesh may use: half of the user's limit, because other programs need some.
     package static var allowance: Int {
         let limit = FileBytes.text("/proc/sys/fs/inotify/max_user_watches")
         return (limit.flatMap { Int($0.filter(\.isNumber)) } ?? 8_192) / 2
@@ -53,7 +54,9 @@ package final class DirectoryWatch {
         buffer.deallocate()
     }
 
-    /// - Returns: the watch's number, which stays the same for as long as that very directory is watched.
+    /// Starts watching a directory.
+    ///
+    /// - Returns: the watch descriptor, which stays the same for as long as that directory is watched.
     package func add(_ directory: Int32, as node: UInt64) throws -> Int32 {
         let number = inotify_add_watch(descriptor, "/proc/self/fd/\(directory)", DirectoryWatch.events)
         if number >= 0 { nodes[number] = node }
@@ -66,23 +69,23 @@ package final class DirectoryWatch {
         return number
     }
 
-    /// Does nothing where the watch has since been added for another node.
+    /// Removes a watch, unless it has since been added for another node.
     package func remove(_ number: Int32, of node: UInt64) {
         guard nodes[number] == node else { return }
         nodes[number] = nil
         inotify_rm_watch(descriptor, number)
     }
 
-    /// Empties the kernel's queue, which is short.
+    /// Reads all pending events from the kernel's queue, which has a small capacity.
     package func drain() {
-        // A program may be quicker than this loop.
+        // Bound the loop, because a program may produce events faster than they are read.
         for _ in 0..<256 {
             let size = read(descriptor, buffer, DirectoryWatch.bufferBytes)
             if size < 0, errno == EINTR { continue }
             if size <= 0, errno != EAGAIN { isLost = true }
             var offset = 0
             while offset < size {
-                // struct inotify_event: watch, mask, cookie and length, then the name and some zeros.
+                // struct inotify_event: watch descriptor, mask, cookie and length, then the name with NUL padding.
                 let event = buffer + offset
                 let length = Int(event.load(fromByteOffset: 12, as: UInt32.self))
                 offset += 16 + length
@@ -95,13 +98,13 @@ package final class DirectoryWatch {
                 if changes[node, default: []].insert(name).inserted { count += 1 }
                 if count > DirectoryWatch.namesMaximum { isLost = true }
             }
-            // A buffer with room for one more event has emptied the queue. Later events are for the next call.
+            // If the buffer had room for another event, the queue was emptied. Later events are left for the next call.
             guard size > DirectoryWatch.bufferBytes - 512 else { return }
         }
         isLost = true
     }
 
-    /// The changes since the last call; nil where some are unknown.
+    /// Returns the changes since the last call, or nil if some events were lost.
     package func take() -> [UInt64: Set<[UInt8]>]? {
         drain()
         defer { (changes, count, isLost) = ([:], 0, false) }
@@ -110,7 +113,8 @@ package final class DirectoryWatch {
 
     // MARK: Mounts
 
-    /// The mounts that hold these paths or lie beneath them. No event reports a new one.
+    /// Returns the mounts that contain these paths or are beneath them, because no inotify event reports a new mount. Throws if a
+    /// file system doesn't report all changes.
     package static func mounts(of paths: [String], in table: [MountTable.Entry]) throws -> [MountTable.Entry]
     {
         let mounts = table.map { (entry: $0, prefix: $0.point == "/" ? "/" : $0.point + "/") }

@@ -1,9 +1,9 @@
 import Glibc
 import SystemIO
 
-/// Snapshots never take the last room of a disk, which a database may need.
+/// Checks free disk space, so that snapshots never use up the last space on a disk, which a database may need.
 package enum DiskSpace {
-    /// Fails unless so many bytes fit, and a twentieth of the disk or 1 GiB stays free.
+    /// Throws unless `bytes` fit while leaving a reserve free: a twentieth of the disk, or 1 GiB if that is less.
     package static func need(_ bytes: Int, at directory: String) throws {
         guard let (free, spare) = measure(directory) else { throw failure(directory) }
         guard bytes > 0, free - bytes < spare else { return }
@@ -12,7 +12,7 @@ package enum DiskSpace {
             fix: "free disk space at \(directory)")
     }
 
-    /// The most bytes that `need` grants; negative where the disk is fuller than that.
+    /// Returns the largest size that `need` accepts; negative if the free space is already below the reserve.
     package static func room(at directory: String) -> Int? { measure(directory).map { $0.free - $0.spare } }
 
     private static func measure(_ directory: String) -> (free: Int, spare: Int)? {
@@ -24,17 +24,17 @@ package enum DiskSpace {
         )
     }
 
-    /// For the error in errno.
+    /// Returns the error for a failed write with the errno `code`.
     package static func failure(_ path: String, code: Int32 = errno) -> CommandError {
         CommandError("cannot write \(path): \(errorText(code))", fix: "check the free disk space")
     }
 
-    /// Waits until everything that was written to the disk of this directory is on it.
+    /// Flushes the whole file system that contains `directory` to disk.
     package static func sync(_ directory: String) throws {
         guard Durable.syncDisk(of: directory) else { throw failure(directory) }
     }
 
-    /// Waits until one file or directory is on the disk.
+    /// Flushes one file or directory to disk.
     package static func syncOne(_ path: String) throws {
         guard Durable.sync(path) else { throw failure(path) }
     }

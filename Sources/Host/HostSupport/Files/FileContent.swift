@@ -1,7 +1,7 @@
 import Glibc
 import SystemIO
 
-/// `FileBytes`, with failures as `CommandError`. A read stops at its limit.
+/// Wraps `FileBytes`, and throws failures as `CommandError`. Reads are truncated at their limit.
 package enum FileContent {
     package static func read(_ path: String, atMost limit: Int) throws(CommandError) -> [UInt8] {
         let descriptor = open(path, O_RDONLY | O_CLOEXEC)
@@ -18,7 +18,7 @@ package enum FileContent {
         try read(STDIN_FILENO, named: "standard input", atMost: limit)
     }
 
-    /// Up to `limit` bytes, or all there are.
+    /// Reads until end of file, or until `limit` bytes were read.
     package static func read(_ descriptor: Int32, named name: String, atMost limit: Int) throws(CommandError)
         -> [UInt8]
     {
@@ -47,7 +47,7 @@ package enum StandardOutput {
 }
 
 package enum StandardError {
-    /// A failed write is ignored: there is nowhere to report it.
+    /// Writes `text` with secrets masked. A failed write is ignored, because there is nowhere to report it.
     package static func write(_ text: String) {
         _ = FileBytes.write(Array(SecretSources.masked(text).utf8), to: STDERR_FILENO)
     }

@@ -32,7 +32,7 @@ package struct FileHash {
     private let libcrypto: Libcrypto? = Libcrypto.shared
     /// libcrypto's SHA256_CTX, which has 112 bytes.
     private var context: [UInt64] = [UInt64](repeating: 0, count: 14)
-    /// Computes the hash if libcrypto isn't installed.
+    /// The implementation that is used if libcrypto isn't installed.
     private var fallback: SHA256.Incremental = SHA256.Incremental()
 
     package init() { _ = libcrypto?.start(&context) }

@@ -1,6 +1,6 @@
 import Glibc
 
-/// Paths as text.
+/// Operations on path strings.
 package enum FilePath {
     package static func directory(of path: String) -> String {
         let directory = path[..<(path.lastIndex(of: "/") ?? path.startIndex)]
@@ -14,7 +14,7 @@ extension [UInt8] {
 }
 
 extension FilePath {
-    /// A whole path with its links followed, as far as it exists.
+    /// Returns an absolute path with its symlinks resolved, as far as the path exists.
     package static func resolved(_ path: String) -> String {
         guard let real = realpath(path, nil) else {
             guard let slash = path.lastIndex(of: "/"), slash != path.startIndex else { return path }

@@ -9,7 +9,7 @@ package struct FileStatus {
     package let changed: Int
     private let mode: mode_t
 
-    /// Nil where stat(2) fails, mostly because there is no such path.
+    /// Fails if stat(2) fails, usually because the path doesn't exist.
     package init?(_ path: String, followsLink: Bool = true) {
         var status = stat()
         guard (followsLink ? stat(path, &status) : lstat(path, &status)) == 0 else { return nil }

@@ -1,14 +1,14 @@
-// A file in memory for a program that this process starts. It suits secrets: other users can read a command line, and a file on
-// the disk outlasts a killed process.
+// An in-memory file for a program that this process starts. It is suitable for secrets, whereas other users can read a command
+// line, and a file on disk outlives a killed process.
 
 import CLinuxShims
 import Glibc
 import SystemIO
 
-/// Each program that is started while this value lives has the file open.
+/// An in-memory file that is inherited by every program started while this object exists.
 package final class InheritedFile {
     package let descriptor: Int32
-    /// The name by which such a program opens it.
+    /// The path by which a child program opens the file.
     package var path: String { "/proc/self/fd/\(descriptor)" }
 
     package init(_ bytes: [UInt8]) throws(CommandError) {

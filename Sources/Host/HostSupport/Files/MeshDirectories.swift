@@ -1,6 +1,6 @@
 import Workloads
 
-/// The directories of the mesh that a command is about. Nil stands for the caller's own.
+/// The runtime and state directories that a command acts on. Nil means the current user's default.
 package struct MeshDirectories {
     package let runtimeDirectory: String?
     package let stateDirectory: String?

@@ -1,14 +1,14 @@
-// Finds the mesh that a command acts on: the caller's own, or the one whose directories are named.
+// Finds the mesh installation that a command acts on: the current user's, or the one whose directories are specified.
 
 import Glibc
 import SystemIO
 import Workloads
 
 extension MeshPaths {
-    /// The directories of the user who runs this process.
+    /// Returns the directories of the user who runs this process.
     package static func current() -> MeshPaths { current(without: []) }
 
-    /// Whether these variables name other directories than a unit finds, which runs without them.
+    /// Returns whether these environment variables change mesh's directories from those of a systemd unit, which runs without them.
     package static func areChanged(by variables: [String]) -> Bool {
         current() != current(without: variables)
     }
@@ -23,7 +23,7 @@ extension MeshPaths {
         return paths
     }
 
-    /// Selects the system's domain if these directories lead to the node that all users share.
+    /// Selects the system-wide domain directory if these paths lead to the node that all users share.
     mutating func findDomain() {
         if SharedDirectory.isReached(MeshPaths.systemNodeDirectory, by: nodeDirectory) {
             domain = MeshPaths.systemDomain
@@ -34,7 +34,7 @@ extension MeshPaths {
         getenv(name).map { String(cString: $0) }.flatMap { $0.isEmpty ? nil : $0 }
     }
 
-    /// $HOME where it is the user's own, else what the user database says.
+    /// Returns $HOME if the user owns that directory, otherwise the home directory from the user database.
     private static func home(of userID: UInt32) -> String? {
         if let home = variable("HOME"), FileStatus(home)?.owner == userID { return home }
         guard let entry = getpwuid(userID), let directory = entry.pointee.pw_dir else { return nil }
@@ -44,7 +44,7 @@ extension MeshPaths {
 
 }
 
-/// The kernel's host name; empty if it has none.
+/// Returns the kernel's host name, or an empty string if it has none.
 package func ownHostName() -> String {
     var name = [UInt8](repeating: 0, count: 256)
     guard gethostname(&name, name.count - 1) == 0 else { return "" }
@@ -52,7 +52,7 @@ package func ownHostName() -> String {
 }
 
 package enum MeshEnvironment {
-    /// Whether this process runs behind a sidecar: its resolver is the mesh's.
+    /// Whether this process runs inside a workload, which is detected by /etc/resolv.conf naming the mesh's resolver.
     package static var isInsideWorkload: Bool {
         WorkloadResolver.isNamed(in: (try? FileContent.read("/etc/resolv.conf", atMost: 1 << 16)) ?? [])
     }

@@ -1,12 +1,13 @@
-// Directories of the state directory that hold files of images and volumes. They may hold set-uid programs and any user's data,
-// so only their owner may enter, whatever the umask is.
+// Creates the subdirectories of the state directory that hold images and volumes. They may contain setuid programs and any user's
+// data, so only their owner may enter them, regardless of the umask.
 
 import Glibc
 import SystemIO
 import Workloads
 
 package enum PrivateDirectory {
-    /// Makes a directory of the state directory, and those above it. The state directory itself may be one that others pass through.
+    /// Creates a subdirectory of the state directory and its parents with mode 0700. The state directory itself may remain
+    /// traversable by others.
     package static func make(_ directory: String, in paths: MeshPaths) throws(CommandError) {
         try makeMissing(paths.state)
         try check(paths.state)

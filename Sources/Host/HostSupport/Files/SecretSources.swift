@@ -1,6 +1,7 @@
-// Runs the commands that print secrets, each once, and keeps their values out of this process's messages.
+// Runs each command that prints a secret once, and masks the secrets in this process's messages.
 //
-// A secret comes through a pipe, so it is never an argument. The command keeps the terminal, on which it may ask for a passphrase.
+// A secret is read from a pipe, so it never appears in an argument. The command retains the terminal, so that it can prompt for a
+// passphrase.
 
 import CLinuxShims
 import Glibc
@@ -10,19 +11,19 @@ import Workloads
 
 package enum SecretSources {
     package static let bytesMaximum = 1 << 20
-    /// Shorter values, such as ports and `true`, would hide half of a message.
+    /// The minimum length of a masked value. Masking shorter values, such as ports and `true`, would hide half of a message.
     private static let hiddenBytesMinimum = 6
 
     private static let outputs = Mutex<[SecretCommand: [UInt8]]>([:])
     private static let hidden = Mutex<Set<String>>([])
 
-    /// The command's cached output; nil if it hasn't run.
+    /// Returns a command's cached output, or nil if it hasn't run.
     package static func known(_ command: SecretCommand) -> [UInt8]? { outputs.withLock { $0[command] } }
 
     /// The outputs of all commands that have run.
     package static var all: [SecretCommand: [UInt8]] { outputs.withLock { $0 } }
 
-    /// The command has run on another machine, and doesn't run here.
+    /// Caches the output of a command that ran on another machine, so that it isn't run here.
     package static func take(_ output: [UInt8], of command: SecretCommand) {
         outputs.withLock { $0[command] = output }
     }
@@ -64,7 +65,7 @@ package enum SecretSources {
 
     package static func hide(_ value: String) {
         guard value.utf8.count >= hiddenBytesMinimum else { return }
-        // Messages quote the beginning of a long value.
+        // Also mask the first 80 characters, because messages quote only the beginning of a long value.
         hidden.withLock { $0.formUnion([value, String(value.prefix(80))]) }
     }
 
@@ -80,7 +81,7 @@ package enum SecretSources {
         hide(String(value))
     }
 
-    /// The text without the values that were decrypted, and without parts of them in quotes.
+    /// Returns `text` with the secret values masked, including quoted fragments of them.
     package static func masked(_ text: String) -> String {
         let values = hidden.withLock { $0 }.sorted { $0.utf8.count > $1.utf8.count }
         guard !values.isEmpty else { return text }
@@ -93,7 +94,7 @@ package enum SecretSources {
         return parts.joined(separator: "\"")
     }
 
-    /// This process's environment for a process that outlives it: without variables that unlock a store of secrets.
+    /// The environment for a process that outlives this one: this process's variables, without those that unlock a secret store.
     package static var lastingVariables: [String] {
         let keys = [
             "SOPS_AGE_KEY=", "OP_SESSION_", "OP_SERVICE_ACCOUNT_TOKEN=", "BW_SESSION=", "VAULT_TOKEN=",

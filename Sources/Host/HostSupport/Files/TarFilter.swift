@@ -1,10 +1,10 @@
-// Passes a tar stream on that someone else has written, as far as it holds the one file or tree that was asked for. Pure.
+// Filters an untrusted tar stream, and passes it on only as far as it contains the requested file or tree. Does no I/O.
 //
 // Theory of operation
 //
-//   Each header is parsed and written again in GNU's format, so the next reader sees exactly the names that were checked here.
-//   An entry's parent has to be a directory of the same stream, and no name may change its kind. So no entry is ever written
-//   through a link.
+//   Each header is parsed and rewritten in GNU format, so the next reader sees exactly the names that were checked here.
+//   An entry's parent must be a directory of the same stream, and no name may change its file type. So no entry is ever
+//   written through a link.
 
 import Workloads
 
@@ -15,34 +15,36 @@ package struct TarFilter {
     package typealias Path = [[UInt8]]
 
     package struct Options {
-        /// The one name at the top of the stream; nil if the stream holds a directory's content.
+        /// The name of the stream's single top-level entry; nil if the stream holds a directory's content.
         package var name: [UInt8]?
-        /// Replaces that name.
+        /// The name that replaces `name` in the output.
         package var newName: [UInt8]?
-        /// Whether set-id bits and devices are left out.
+        /// Whether setuid and setgid bits and device nodes are dropped.
         package var dropsPrivileges: Bool = false
-        /// Whether the receiver has this directory already. Its entry is left out then, so that it keeps its mode.
+        /// Returns whether the receiver already has this directory. If so, its entry is omitted, so that the directory retains
+        /// its mode.
         package var hasDirectory: (Path) -> Bool = { _ in false }
-        /// Whether the receiver has a file at this path. tar would delete the file to create a directory, so that is refused.
+        /// Returns whether the receiver has a file at this path. A directory entry there is rejected, because tar would delete
+        /// the file.
         package var hasFile: (Path) -> Bool = { _ in false }
         /// Whether names are written without `./`, as docker writes them.
         package var hasBareNames: Bool = false
-        /// Whether the top entry may be a link with this target.
+        /// Returns whether the top-level entry may be a symlink with this target.
         package var allowsTopLink: ([UInt8]) -> Bool = { _ in true }
 
         package init(name: [UInt8]?) { self.name = name }
     }
 
-    /// The devices that were left out.
+    /// The names of the device nodes that were dropped.
     package private(set) var skipped: [String] = []
 
     private let options: Options
     private var pending: [UInt8] = []
-    /// The rest of the current entry's content, with its padding.
+    /// The number of bytes left of the current entry's content, including padding.
     private var remaining: Int = 0
     private var overrides = TarHeader.Overrides()
     private var hasEnded: Bool = false
-    /// By their paths below the top: whether each directory exists at the receiver.
+    /// The stream's directories by their path below the top-level entry, and whether each already exists at the receiver.
     private var directories: [Path: Bool] = [:]
     private var links: Set<Path> = []
 
@@ -51,7 +53,7 @@ package struct TarFilter {
         if options.name == nil { directories[[]] = options.newName == nil }
     }
 
-    /// Appends the checked part of the stream to `output`, also if a later entry is refused.
+    /// Consumes input, and appends the validated part of the stream to `output`, even if a later entry is rejected.
     package mutating func take(_ bytes: ArraySlice<UInt8>, into output: inout [UInt8]) throws(Refusal) {
         var rest: ArraySlice<UInt8> = bytes
         while !rest.isEmpty, !hasEnded {
@@ -70,13 +72,13 @@ package struct TarFilter {
         }
     }
 
-    /// The blocks that end the stream.
+    /// Returns the end-of-archive blocks. Throws if the input was truncated.
     package func finish() throws(Refusal) -> [UInt8] {
         guard hasEnded else { throw Refusal(reason: "unexpected end of archive") }
         return TarHeader.end
     }
 
-    /// A header, with its content if that describes the next entry.
+    /// Returns how many bytes to buffer: a header, plus its content if it is an extension header for the next entry.
     private func neededBytes() throws(Refusal) -> Int {
         guard pending.count >= TarHeader.blockBytes, let header = try TarHeader(pending), header.isExtension
         else {
@@ -141,7 +143,7 @@ package struct TarFilter {
 
     private static func text(_ name: [UInt8]) -> String { String(decoding: name.prefix(200), as: UTF8.self) }
 
-    /// The path below the top.
+    /// Validates an entry's name, and returns its path below the top-level entry.
     private func path(_ name: [UInt8]) throws(Refusal) -> Path {
         let parts: Path = name.split(separator: TarFilter.slash).map(Array.init).filter {
             $0 != TarFilter.dot

@@ -9,7 +9,7 @@ package enum WriteFailure {
                 + " remove NAME removes others")
     }
 
-    /// The error for an errno value.
+    /// Returns the error for a write that failed with the errno `code`.
     package static func unwritable(_ path: String, code: Int32 = errno) -> CommandError {
         code == ENOSPC || code == EDQUOT
             ? full(path)

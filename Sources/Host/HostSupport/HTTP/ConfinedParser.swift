@@ -1,6 +1,6 @@
-// Reads and parses a client's request in a process that can open no file or socket, and start no program.
+// Reads and parses a client's request in a sandboxed process that can't open files or sockets, or start programs.
 //
-// The process with the user's rights sees only the result, as canonical CBOR, and trusts that no more than the client.
+// The process with the user's rights sees only the result, as canonical CBOR, and trusts it no more than it trusts the client.
 
 import CLinuxShims
 import Glibc
@@ -8,11 +8,14 @@ import Primitives
 import SystemIO
 
 package enum ConfinedParser {
-    /// A byte of a head that isn't UTF-8 becomes three.
+    /// The maximum size of the parser's result. It exceeds the request limit, because each byte of invalid UTF-8 in the head
+    /// becomes three.
     private static let resultBytesMaximum: Int = 8 * HTTPRequest.bytesMaximum
 
-    /// - Parameter parse: runs in the confined process, with the lines of the head.
-    /// - Returns: null where the head is cut off or too long; nil where the time is over, or the parser has crashed.
+    /// Reads and parses a request head in a sandboxed child process.
+    ///
+    /// - Parameter parse: runs in the sandboxed process, with the lines of the head.
+    /// - Returns: CBOR null if the head is truncated or too long; nil on timeout, or if the parser has crashed.
     package static func readHead(
         from connection: Int32, atMost limit: Int, seconds: Int, _ parse: ([UInt8]) -> CBOR
     ) -> CBOR? {
@@ -34,9 +37,9 @@ package enum ConfinedParser {
     }
 }
 
-/// A request in the form in which it leaves the confined parser.
+/// A request that the sandboxed parser produces and passes to its parent as CBOR.
 package protocol ParsedRequest {
-    /// Runs in the confined process. `head` has all lines before the empty one.
+    /// Parses a request in the sandboxed process. `head` contains all lines before the empty line.
     init?(parsing head: [UInt8])
     var item: CBOR { get }
     init(item: CBOR) throws(CBORError)

@@ -1,16 +1,16 @@
-// The head of a request of HTTP/1. Pure.
+// The parsed head of an HTTP/1 request. Does no I/O.
 
 import Primitives
 
 package struct HTTPRequest: Equatable {
-    /// A browser sends the cookies of all programs on loopback along.
+    /// The maximum size of a request head. It is large because a browser sends the cookies of all programs on the loopback address.
     static let bytesMaximum = 64 << 10
 
     package let method: String
-    /// The parts between slashes, decoded.
+    /// The percent-decoded segments of the path.
     package let path: [String]
     package private(set) var query: [String: String] = [:]
-    /// By their names in lower case.
+    /// The header fields, keyed by their lowercased names.
     package private(set) var headers: [String: String] = [:]
 
     /// - Parameter head: all lines before the empty one.
@@ -37,7 +37,7 @@ package struct HTTPRequest: Equatable {
         return (bytes[..<index], bytes[(index + 1)...])
     }
 
-    /// A percent sign without two digits stands for itself.
+    /// Percent-decodes `bytes`. A percent sign that isn't followed by two hexadecimal digits is left unchanged.
     private static func decoded(_ bytes: ArraySlice<UInt8>) -> String {
         var (rest, plain) = (bytes, [UInt8]())
         while let byte = rest.popFirst() {

@@ -1,4 +1,4 @@
-// An answer of HTTP/1.1, after which the connection is closed: whole, or as a stream.
+// An HTTP/1.1 response, sent whole or as a stream. The connection is closed afterwards.
 
 import Glibc
 import Primitives
@@ -18,7 +18,7 @@ package struct HTTPResponse: Equatable {
     var status: HTTPResponse.Status
     package var type: String
     package var body: [UInt8]
-    /// Further lines: `Name: value`.
+    /// Additional header lines, as `Name: value`.
     package var headers: [String]
 
     package init(
@@ -46,17 +46,17 @@ package struct HTTPResponse: Equatable {
     }
 }
 
-/// The body of an answer whose length isn't known beforehand.
+/// The chunked body of a response whose length isn't known in advance.
 package struct HTTPStream {
     let connection: Int32
 
-    /// Sends the head; nil where the client has gone.
+    /// Sends the response head. Fails if the client has disconnected.
     package init?(_ response: HTTPResponse, to connection: Int32) {
         guard FileBytes.write(response.head(isStream: true), to: connection) else { return nil }
         self.connection = connection
     }
 
-    /// False where the client has gone.
+    /// Sends a chunk. Returns false if the client has disconnected.
     package func send(_ bytes: [UInt8]) -> Bool {
         bytes.isEmpty
             || FileBytes.write(
@@ -65,7 +65,7 @@ package struct HTTPStream {
 
     package func end() { _ = FileBytes.write(Array("0\r\n\r\n".utf8), to: connection) }
 
-    /// Waits until the time is over; false as soon as the client has gone.
+    /// Sleeps for `milliseconds`, and returns false as soon as the client disconnects.
     package func wait(milliseconds: Int) -> Bool {
         Poll.wait(for: Poll.Source(connection, events: 0), milliseconds: milliseconds) != .ready
     }

@@ -1,9 +1,9 @@
-// The command's one HTTP server: for images, metrics, the page and the Docker API.
+// The HTTP server of the `mesh` command, used for images, metrics, the web page and the Docker API.
 //
 // Theory of operation
 //
-//   Each connection has a process of its own, which answers one request and ends. So a slow client, a long stream or a crash
-//   holds up nobody else, and the memory of an answer is given back with it. These processes end with the server.
+//   Each connection gets its own process, which answers one request and exits. So a slow client, a long stream or a crash
+//   delays no other client, and a response's memory is freed on exit. These processes exit with the server.
 //   They never parse the client's bytes themselves: see `ConfinedParser`.
 
 import Glibc
@@ -13,9 +13,9 @@ import SystemIO
 package struct HTTPServer {
     package let listener: Int32
     package var connectionsMaximum: Int
-    /// Whether a connection beyond the maximum is refused at once. Otherwise it waits for its turn.
+    /// Whether a connection beyond the maximum is refused immediately. Otherwise it waits for its turn.
     package var refusesWhenFull: Bool
-    /// The server ends once it has had no connection for so long; nil for never.
+    /// The time without connections after which the server exits; nil for never.
     package var idleSeconds: Int?
 
     package init(
@@ -27,17 +27,21 @@ package struct HTTPServer {
         self.idleSeconds = idleSeconds
     }
 
-    /// How long a client may take for its request.
+    /// How long a client may take to send its request.
     private static let timeoutSeconds: Int = 5
     /// The limit on extra processes that only send a refusal.
     private static let refusalsMaximum = 8
 
-    /// - Parameter respond: returns nil where it has written to the connection itself.
+    /// Serves HTTP requests until the process exits.
+    ///
+    /// - Parameter respond: returns the response, or nil if it has written to the connection itself.
     package func serveRequests<Request: ParsedRequest>(_ respond: (Request, Int32) -> HTTPResponse?) -> Never
     {
         serve { connection in HTTPServer.answer(connection) { respond($0, connection) } }
     }
 
+    /// Accepts connections, and forks a process for each.
+    ///
     /// - Parameter answer: runs in the connection's own process.
     package func serve(_ answer: (Int32) -> Void) -> Never {
         let server = getpid()
@@ -47,7 +51,7 @@ package struct HTTPServer {
             let timeout = children > 0 ? 1_000 : idleSeconds.map { $0 * 1_000 } ?? -1
             let outcome = Poll.wait(for: .input(listener), milliseconds: timeout)
             if outcome == .timedOut, children == 0 { exit(0) }
-            // Reap ended children. At the limit, block until one ends.
+            // Reap exited children. At the limit, block until one exits.
             while children > 0, waitpid(-1, nil, children < limit ? WNOHANG : 0) > 0 { children -= 1 }
             guard outcome == .ready else { continue }
             guard let connection = Socket.acceptBlocking(from: listener) else {
@@ -90,7 +94,7 @@ package struct HTTPServer {
         {
             _ = FileBytes.write(response.body, to: connection)
         }
-        // A body that is left unread would reset the connection, and the answer with it.
+        // Drain the request body, because closing with unread data would reset the connection and discard the response.
         shutdown(connection, Int32(SHUT_WR))
         alarm(1)
         var rest = [UInt8](repeating: 0, count: 16_384)

@@ -1,4 +1,4 @@
-// A value that the processes of a server's connections share: a file in memory, under a lock.
+// A value shared by the processes that serve a server's connections, stored in an in-memory file under a lock.
 
 import CLinuxShims
 import Glibc
@@ -10,9 +10,9 @@ package struct SharedBytes {
 
     /// Changes the value while holding the lock.
     ///
-    /// - Returns: nil where the change can't be stored.
+    /// - Returns: the result of `change`, or nil if the change can't be stored.
     package func update<Result>(_ change: (inout [UInt8]) -> Result) -> Result? {
-        // The file's position stays at 0, where the locked range begins.
+        // lockf(3) locks from the file offset, which stays at 0 because only pread and pwrite are used.
         guard lockf(file, F_LOCK, 0) == 0 else { return nil }
         defer { _ = lockf(file, F_ULOCK, 0) }
         var status = stat()

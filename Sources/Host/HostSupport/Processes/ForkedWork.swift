@@ -1,13 +1,13 @@
-// Work in a child process that has one result: for work that has a timeout, or that runs with fewer rights.
+// Runs a closure in a child process and returns its result, for work that needs a timeout or fewer privileges.
 
 import Glibc
 import SystemIO
 
 package enum ForkedWork {
-    /// The child has ended when this returns.
+    /// Runs `body` in a child process, which has exited when this returns.
     ///
     /// - Parameter body: runs in the child, and must leave the channel to its parent open.
-    /// - Returns: nil where the child has no result, fails, is late, or exceeds the limit.
+    /// - Returns: nil if the child has no result, fails, times out, or exceeds the size limit.
     package static func result(
         atMost limit: Int = 64 << 20, seconds: Int, _ body: (_ channel: Int32) -> [UInt8]?
     ) -> [UInt8]? {

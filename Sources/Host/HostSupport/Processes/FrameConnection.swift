@@ -1,4 +1,4 @@
-// A connection to a process of this host that answers in frames.
+// A Unix socket connection to a local process that exchanges length-prefixed frames.
 
 import Glibc
 import SystemIO
@@ -6,7 +6,7 @@ import SystemIO
 package struct FrameConnection: ~Copyable {
     package enum Reading: Equatable {
         case frame([UInt8])
-        /// The other end has closed.
+        /// The peer has closed the connection.
         case end
         case silence
         case malformed
@@ -15,7 +15,7 @@ package struct FrameConnection: ~Copyable {
     package let descriptor: Int32
     private let frameBytesMaximum: Int
 
-    /// Nil where nobody listens there.
+    /// Connects to the socket at `path`. Fails if no process is listening there.
     ///
     /// - Parameter name: the expected listener, for error messages.
     package init?(_ path: String, of name: String, frameBytesMaximum: Int) throws(CommandError) {
@@ -37,15 +37,16 @@ package struct FrameConnection: ~Copyable {
         Socket.peer(of: descriptor).flatMap { $0.process > 1 ? $0.process : nil }
     }
 
-    /// Sends a frame. If the peer has gone, the next read reports that.
+    /// Sends a frame. If the peer has disconnected, the next read reports that.
     package func send(_ body: [UInt8]) { try? FramedStream(descriptor: descriptor).write(body) }
 
-    /// Whether a frame or the end has arrived within this time. Unlike a `receive` that times out, this consumes no bytes.
+    /// Waits until data or end of file arrives, and returns false on timeout. Unlike a `receive` that times out, this consumes no
+    /// bytes.
     package func awaitInput(milliseconds: Int) -> Bool {
         Poll.wait(for: .input(descriptor), milliseconds: milliseconds) == .ready
     }
 
-    /// The next frame, within `seconds`.
+    /// Waits up to `seconds` for the next frame.
     package func receive(within seconds: Int) -> Reading {
         let stream = FramedStream(descriptor: descriptor)
         do { return .frame(try stream.read(atMost: frameBytesMaximum, milliseconds: seconds * 1_000)) } catch

@@ -1,4 +1,4 @@
-// A stream to a worker or to another host, with its failures in words for the user.
+// Converts the failures of a stream to a worker process or another host into user-facing errors.
 
 import Glibc
 import Primitives

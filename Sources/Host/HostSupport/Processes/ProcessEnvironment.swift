@@ -1,6 +1,6 @@
 import CLinuxShims
 
-/// The variables of this process.
+/// The environment variables of this process.
 package enum ProcessEnvironment {
     package static func environment() -> [String: String] {
         var variables: [String: String] = [:]

@@ -6,7 +6,7 @@ package enum ProgramSearch {
     /// The directory of this executable, even after the file was replaced.
     package static var ownDirectory: String { directory(ofLink: "/proc/self/exe") ?? "/usr/local/bin" }
 
-    /// The directory of the file to which a link leads.
+    /// Returns the directory that contains a symlink's target.
     package static func directory(ofLink link: String) -> String? {
         var buffer = [UInt8](repeating: 0, count: Int(PATH_MAX))
         let count = readlink(link, &buffer, buffer.count)
@@ -21,7 +21,7 @@ package enum ProgramSearch {
         return find(name, directory: "/", searchPath: getenv("PATH").map { String(cString: $0) } ?? "")
     }
 
-    /// The file that execvp(3) would run in that directory; nil where there is none.
+    /// Returns the file that execvp(3) would run with `directory` as the working directory, or nil if there is none.
     package static func find(_ name: String, directory: String, searchPath: String) -> String? {
         func whole(_ path: String) -> String { path.hasPrefix("/") ? path : "\(directory)/\(path)" }
         if name.contains("/") { return isProgram(whole(name)) ? whole(name) : nil }

@@ -22,7 +22,7 @@ package struct ServiceUnit {
         }
     }
 
-    /// The user's units go on without a login.
+    /// Whether lingering is enabled, so that the user's units keep running without a login.
     package var lingers: Bool { access("/var/lib/systemd/linger/\(user)", F_OK) == 0 }
 
     /// Runs systemctl, and returns whether it succeeded.

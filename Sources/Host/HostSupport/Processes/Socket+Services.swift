@@ -6,7 +6,7 @@ import Primitives
 import SystemIO
 
 extension Socket {
-    /// A listener that blocks, and its port, which the kernel chooses for 0. Nil with errno.
+    /// Returns a blocking listener and its port, which the kernel chooses if `port` is 0. Returns nil and sets errno on failure.
     package static func listening(onPort port: UInt16, isLoopback: Bool = false) -> (
         socket: Int32, port: UInt16
     )? {
@@ -19,7 +19,7 @@ extension Socket {
 }
 
 extension ResolvedAddress {
-    /// The address of `db.mesh:5432`, which a sidecar never changes.
+    /// Resolves a service such as `db.mesh:5432`. A sidecar never changes that address.
     package init?(service: String) {
         let parts = service.split(separator: ":")
         guard parts.count == 2, let port = UInt16(parts[1]),

@@ -1,4 +1,4 @@
-/// The command line of the state relay, which orders store.
+/// The command line of the state relay program, which is stored in deployment orders.
 package enum StateRelayProgram {
     /// The hidden subcommand by which a workload starts the relay.
     package static let subcommand = "state-relay"

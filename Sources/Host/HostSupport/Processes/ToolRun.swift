@@ -12,7 +12,7 @@ package struct ToolRun {
 
     package var hasSucceeded: Bool { status == 0 }
 
-    /// A pipe in the place of one of the program's standard streams, and the code that serves its other end.
+    /// A pipe that replaces one of the program's standard streams, and the closure that serves its other end.
     package struct Pipe {
         let stream: Int32
         let serve: (Int32) throws(CommandError) -> Void
@@ -23,12 +23,12 @@ package struct ToolRun {
         }
     }
 
-    /// Runs a program to its end.
+    /// Runs a program to completion.
     ///
     /// - Parameters:
-    ///   - words: its name, which is looked for on the PATH, and its arguments.
-    ///   - isShown: its standard output is this one's standard error, a terminal on which it may draw.
-    ///   - hasStalled: asked each second; true ends it.
+    ///   - words: the program's name, which is searched on the PATH, and its arguments.
+    ///   - isShown: whether its standard output goes to this process's standard error, a terminal on which it may draw.
+    ///   - hasStalled: called every second; the program is killed if it returns true.
     package static func run(
         _ words: [String], isShown: Bool = false, through pipe: Pipe? = nil, hasStalled: (() -> Bool)? = nil
     ) throws(CommandError) -> ToolRun {

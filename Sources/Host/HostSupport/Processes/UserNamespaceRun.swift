@@ -1,4 +1,4 @@
-// Programs that may read and write files of every owner that the workloads of images have.
+// Runs programs in a user namespace in which they can read and write the files of all user IDs that container workloads use.
 
 import Glibc
 
@@ -16,20 +16,20 @@ package enum UserNamespaceRun {
         return try ToolRun.run([launcher, "--inside-ids"] + words, through: pipe, hasStalled: hasStalled)
     }
 
-    /// As `removeTree`, for files that may belong to subordinate ids. Only a program that `mesh-launch` starts has those ids, and
-    /// the launcher of every release can start rm(1), which follows no link either.
+    /// Like `removeTree`, for files that may belong to subordinate IDs. Only a program that `mesh-launch` starts has those IDs,
+    /// and the launcher of every release can run rm(1), which doesn't follow symlinks either.
     package static func removeTrees(_ paths: [String], staysOnFileSystem: Bool = false) throws(CommandError)
         -> ToolRun
     {
         try run(["rm", "-rf"] + (staysOnFileSystem ? ["--one-file-system"] : []) + ["--"] + paths)
     }
 
-    /// Runs a shell's script that unpacks what somebody else may have packed, an image or a volume: whatever lies in it,
-    /// nothing but `directory` can be written.
+    /// Runs a shell script that unpacks an untrusted image or volume archive. Whatever the archive contains, only `directory` can
+    /// be written.
     ///
     /// - Parameters:
-    ///   - directory: one of mesh's own, which nobody else may enter (`PrivateDirectory`).
-    ///   - words: the script's arguments, from `$1` on.
+    ///   - directory: one of mesh's own directories, which no other user may enter (`PrivateDirectory`).
+    ///   - words: the script's arguments, starting at `$1`.
     package static func unpack(
         _ script: String, _ words: [String], into directory: String, makesDevices: Bool = false,
         through pipe: ToolRun.Pipe? = nil, eachSecond: (() -> Void)? = nil
@@ -45,8 +45,8 @@ package enum UserNamespaceRun {
             })
     }
 
-    /// Whether the files of these tar archives need more than the disk has free. The tools remove their half-done work, so
-    /// the disk isn't full any more when they have failed.
+    /// Returns whether the files of these tar archives need more space than is free. Checking for a full disk isn't enough,
+    /// because the tools remove their partial output when they fail.
     package static func lacksRoom(for archives: [String], at directory: String) -> Bool {
         var disk = statvfs()
         guard statvfs(directory, &disk) == 0 else { return false }
@@ -59,7 +59,7 @@ package enum UserNamespaceRun {
         let output = (try? run(["sh", "-c", script, "sh", "\(free + 1)"] + archives))?.output ?? []
         let counts = String(decoding: output, as: UTF8.self).split(separator: "\n").compactMap { Int($0) }
         guard counts.count == 2 else { return false }
-        // Each file may waste a block. Some file systems don't count their inodes.
+        // Allow one wasted block per file. Inodes are checked only if the file system reports their number.
         return counts[0] + counts[1] * Int(disk.f_frsize) > free
             || disk.f_files > 0 && counts[1] > disk.f_favail
     }

@@ -1,10 +1,10 @@
-// Numbers as people read them.
+// Formats sizes and durations for display.
 
 import Primitives
 import SystemIO
 
 package enum Amount {
-    /// `0 B`, `1.4 kB`, `23 MB`: powers of 1,000.
+    /// Formats a byte count in powers of 1,000, such as `0 B`, `1.4 kB` or `23 MB`.
     package static func bytes(_ count: Int?) -> String {
         guard let count else { return "-" }
         guard count >= 1000 else { return "\(count) B" }
@@ -22,7 +22,7 @@ package enum Amount {
         return "\(Int(value.rounded())) \(name)"
     }
 
-    /// `7s`, `3m12s`, `5h02m`, `12d`.
+    /// Formats a duration, such as `7s`, `3m12s`, `5h02m` or `12d`.
     package static func duration(seconds: Int?) -> String {
         guard let seconds else { return "-" }
         func two(_ value: Int) -> String { value < 10 ? "0\(value)" : "\(value)" }
@@ -34,7 +34,7 @@ package enum Amount {
         }
     }
 
-    /// `12 ms`, then as `duration`.
+    /// Formats a duration below a second as `12ms`, and a longer one like `duration(seconds:)`.
     package static func duration(milliseconds: Int?) -> String {
         guard let milliseconds else { return "-" }
         return milliseconds < 1000 ? "\(milliseconds)ms" : duration(seconds: milliseconds / 1000)
@@ -42,7 +42,7 @@ package enum Amount {
 }
 
 extension Amount {
-    /// `0.21`, `12.40`: milliseconds with two digits, from microseconds.
+    /// Formats microseconds as milliseconds with two decimals, such as `0.21` or `12.40`.
     package static func milliseconds(microseconds: Int) -> String {
         let hundredths = (max(0, microseconds) + 5) / 10
         let rest = hundredths % 100

@@ -1,9 +1,9 @@
 /// A command's output and exit code.
 package struct CommandOutput: Equatable {
-    /// For standard output, with its last newline.
+    /// The text for standard output, including its final newline.
     package var text: String
     package var exitCode: Int32
-    /// For standard error.
+    /// The text for standard error.
     package var warning: String
 
     package init(text: String, exitCode: Int32 = 0, warning: String = "") {

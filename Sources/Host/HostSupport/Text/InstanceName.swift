@@ -3,9 +3,9 @@ import Workloads
 
 /// A name as `mesh ps` prints it: `shop/web` for a workload and its first instance, `shop/web.2` for the second.
 package struct InstanceName {
-    /// Without the number.
+    /// The workload's name, without the instance number.
     package let workload: String
-    /// From 0 on; nil where none is given.
+    /// The zero-based instance number; nil if the name has none.
     package let number: UInt32?
 
     package init(_ text: String) {
@@ -23,8 +23,7 @@ package struct InstanceName {
 }
 
 extension WorkloadName {
-    /// A name as an operator writes it: NAME, in the namespace `default`, or NAMESPACE/NAME. An instance stands for its
-    /// workload.
+    /// Parses a name as an operator types it: NAME, in the namespace `default`, or NAMESPACE/NAME. An instance number is ignored.
     package init(argument text: String) throws(CommandError) {
         let parts = InstanceName(text).workload.split(separator: "/", omittingEmptySubsequences: false).map {
             MeshNames.dashed(String($0))

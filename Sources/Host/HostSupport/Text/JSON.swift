@@ -1,10 +1,10 @@
-// JSON (RFC 8259), read leniently as to keys and strictly as to form. Keys keep their order, and a number
-// keeps its digits, so that what a sidecar said can be passed on unchanged.
+// A JSON value (RFC 8259). Parsing is strict about syntax but lenient about keys. Key order and the digits of numbers are
+// preserved, so that a sidecar's response can be passed on unchanged.
 
 package indirect enum JSON: Hashable, Sendable {
     case null
     case bool(Bool)
-    /// As written.
+    /// A number, stored as it was written.
     case number(String)
     case text(String)
     case list([JSON])
@@ -28,7 +28,7 @@ extension JSON {
         .object(pairs.map { Member(key: $0.key, value: $0.value) })
     }
 
-    /// The member's value; null where there is none, or where this isn't an object.
+    /// The value of the member `key`; null if there is none, or if this isn't an object.
     package subscript(key: String) -> JSON {
         guard case .object(let members) = self else { return .null }
         return members.first { $0.key == key }?.value ?? .null
@@ -49,13 +49,13 @@ extension JSON {
         return nil
     }
 
-    /// Empty where this isn't a list.
+    /// The items of a list; empty if this isn't a list.
     package var list: [JSON] {
         if case .list(let items) = self { return items }
         return []
     }
 
-    /// This object with more members before its own.
+    /// Returns this object with `pairs` inserted at the front, replacing members with the same keys.
     package func adding(_ pairs: KeyValuePairs<String, JSON>) -> JSON {
         guard case .object(let members) = self else { return self }
         let added = pairs.map { Member(key: $0.key, value: $0.value) }
@@ -66,7 +66,7 @@ extension JSON {
 // MARK: - Writing
 
 extension JSON: CustomStringConvertible {
-    /// On one line, without spaces.
+    /// The compact JSON text, on one line and without spaces.
     package var description: String {
         var out = ""
         write(to: &out)
@@ -120,7 +120,7 @@ extension JSON: CustomStringConvertible {
 // MARK: - Reading
 
 extension JSON {
-    /// Nil where `bytes` aren't one JSON value, or one nested deeper than 32.
+    /// Parses a single JSON value. Fails if `bytes` are invalid, or nested more than 32 levels deep.
     package init?(parsing bytes: [UInt8]) {
         var reader = JSONReader(bytes: bytes[...])
         guard let value = reader.value(depth: 0), reader.isAtEnd else { return nil }

@@ -1,11 +1,13 @@
-/// Progress and warnings that arise in the middle of a library's work. The library's caller decides where they go.
+/// Delivers progress messages and warnings from library code. The library's caller decides where they go.
 package enum Notices {
     @TaskLocal private static var receiver: (@Sendable (String) -> Void)?
 
-    /// - Parameter text: whole lines.
+    /// Sends a notice to the current receiver, if any.
+    ///
+    /// - Parameter text: complete lines, including their newlines.
     package static func send(_ text: String) { receiver?(text) }
 
-    /// Gives `receiver` the notices that `work` sends, also in processes that it forks.
+    /// Runs `work` and passes the notices that it sends to `receiver`, including those from processes that it forks.
     package static func deliver<Value>(
         to receiver: @escaping @Sendable (String) -> Void, during work: () throws -> Value
     ) rethrows -> Value {

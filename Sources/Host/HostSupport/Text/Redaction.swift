@@ -8,14 +8,14 @@ import Primitives
 package enum Redaction {
     static let mark = "[redacted]"
 
-    /// The text without what looks like a secret, and how many of those there were.
+    /// Returns the text with likely secrets removed, and the number of removals.
     package static func apply(_ text: String) -> (text: String, count: Int) {
         var lines: [Substring] = []
         var count = 0
         var isInKey = false
         for line in text.lines {
             let words = LineWords(line)
-            // A private key in PEM is taken out whole.
+            // Remove all lines of a PEM private key.
             if isInKey {
                 if words.isKeyEnd { isInKey = false }
                 continue
@@ -33,8 +33,8 @@ package enum Redaction {
         return (lines.joined(separator: "\n"), count)
     }
 
-    /// Redacts a workload's config in JSON. Its command keeps only the program and the option names, since only the program knows
-    /// what the other arguments mean.
+    /// Redacts a workload's config in JSON. Only the program and the option names of its command are preserved, because only the
+    /// program knows what the other arguments mean.
     package static func apply(configuration text: String) -> (text: String, count: Int) {
         guard case .object(let members)? = JSON(parsing: Array(text.utf8)) else { return (text, 0) }
         var count = 0
@@ -55,15 +55,16 @@ package enum Redaction {
         return ("\(JSON.object(clean))\n", count)
     }
 
-    /// `--name`, `--name=` of `--name=value`, `-p` of `-pVALUE`; empty for what is no option.
+    /// Returns the option part of a word: `--name`, `--name=` for `--name=value`, or `-p` for `-pVALUE`. Empty if the word isn't
+    /// an option.
     private static func name(ofOption word: String) -> String {
         guard word.hasPrefix("-") else { return "" }
         if let equals = word.firstIndex(of: "=") { return String(word[...equals]) }
         return word.hasPrefix("--") ? word : String(word.prefix(2))
     }
 
-    /// A pattern takes some microseconds a byte, and flows come as lines of many kilobytes: each is tried only on lines with one
-    /// of its keywords, and nearly no line has any.
+    /// Redacts one line. Each regex is tried only if the line contains one of its keywords, which few lines do, because matching
+    /// takes microseconds per byte and a line of flows can be many kilobytes long.
     private static func apply(line: Substring, _ words: LineWords) -> (Substring, Int) {
         var text: String?
         var count = 0
@@ -103,45 +104,46 @@ package enum Redaction {
         "access_key", "private-key", "private_key", "credential", "cookie",
     ]
 
-    /// The same for `option` and `userPair`.
+    /// The keywords of which every match of `option` and `userPair` contains one.
     private static let options = [
         "pass ", "pass=", "pass\"", "auth ", "auth=", "auth\"", "-key ", "-key=", "-key\"", " -u ",
         " --user ",
     ]
 
-    /// The same for `shape`.
+    /// The keywords of which every match of `shape` contains one.
     private static let shapes = [
         "akia", "asia", "ghp_", "gho_", "ghu_", "ghs_", "ghr_", "github_pat_", "glpat-", "xox", "eyj", "aiza",
         "sk-", "sk_", "rk-", "rk_", "npm_",
     ]
 
-    /// Patterns aren't Sendable, though nothing changes them.
+    /// Matches the credentials in a URL. The patterns are `nonisolated(unsafe)` because `Regex` isn't Sendable, although they
+    /// never change.
     private nonisolated(unsafe) static let userInfo =
         /([A-Za-z][A-Za-z0-9+.\-]*:\/\/)[^\/\s"'@:]*:[^\/\s"'@]*(?=@)/
     private nonisolated(unsafe) static let authorization =
         /((?i:\bauthorization["']?\s*[:=]\s*["']?|\bbearer\s+|\bbasic\s+))[A-Za-z0-9+\/=._~\-]{8,}(?:\s+[A-Za-z0-9+\/=._~\-]{8,})?/
-    /// `"--password","x"`, as a command's words stand in JSON or YAML.
+    /// Matches `"--password","x"`, as a command's words appear in JSON or YAML.
     private nonisolated(unsafe) static let quotedPair =
         /((?i:["']--?[A-Za-z0-9\-_]*(?:password|passwd|passphrase|secret|token|apikey|api-key|api_key|access-key|private-key|credential)[A-Za-z0-9\-_]*["']\s*,\s*["']))(?:[^"'\\]|\\.)+/
-    /// `password=x`, `"apiKey": "x"`, `SECRET_TOKEN: x`.
+    /// Matches `password=x`, `"apiKey": "x"` and `SECRET_TOKEN: x`.
     private nonisolated(unsafe) static let named =
         /((?i:["']?[A-Za-z0-9_\-.]*(?:password|passwd|passphrase|pwd|secret|token|apikey|api-key|api_key|access_key|access-key|private_key|private-key|credential|cookie)[A-Za-z0-9_\-.]*["']?\s*[:=]\s*["']?))(?!null\b|\[redacted\])[^\s"',;&}\]]+/
-    /// `password="x y"`, all of it.
+    /// Matches the whole double-quoted value in `password="x y"`.
     private nonisolated(unsafe) static let inQuotes =
         /((?i:["']?[A-Za-z0-9_\-.]*(?:password|passwd|passphrase|pwd|secret|token|apikey|api-key|api_key|access_key|access-key|private_key|private-key|credential)[A-Za-z0-9_\-.]*["']?\s*[:=]\s*"))(?!\[redacted\])(?:[^"\\]|\\.)+/
-    /// `--password='x y'`, all of it.
+    /// Matches the whole single-quoted value in `--password='x y'`.
     private nonisolated(unsafe) static let inApostrophes =
         /((?i:["']?[A-Za-z0-9_\-.]*(?:password|passwd|passphrase|pwd|secret|token|apikey|api-key|api_key|access_key|access-key|private_key|private-key|credential)[A-Za-z0-9_\-.]*["']?\s*[:=]\s*'))(?!\[redacted\])[^']+/
-    /// `--requirepass x`, `--auth=x`, `"--admin-key", "x"`.
+    /// Matches `--requirepass x`, `--auth=x` and `"--admin-key", "x"`.
     private nonisolated(unsafe) static let option =
         /((?i:(?:^|[\s"'])--?[A-Za-z0-9\-_]*(?:pass|auth|-key)(?:["']\s*,\s*["']|\s+|=)))(?!\[redacted\])[^\s\-"',][^\s"',]*/
-    /// `-u admin:x`
+    /// Matches the password in `-u admin:x`.
     private nonisolated(unsafe) static let userPair =
         /(\s(?:-u|--user)\s+[^\s:"']+:)(?!\[redacted\])[^\s"']+/
-    /// `--password x`.
+    /// Matches `--password x`.
     private nonisolated(unsafe) static let argument =
         /((?i:(?:^|\s)--?[A-Za-z0-9\-_]*(?:password|passwd|passphrase|secret|token|apikey|api-key|access-key|private-key|credential)[A-Za-z0-9\-_]*\s+))(?!\[redacted\])[^\s\-"',][^\s"',]*/
-    /// AWS, GitHub, GitLab, Slack, Google, Stripe and OpenAI, npm; and JSON web tokens.
+    /// Matches the token formats of AWS, GitHub, GitLab, Slack, Google, Stripe, OpenAI and npm, and JSON web tokens.
     private nonisolated(unsafe) static let shape =
         /\b(?:AKIA|ASIA)[0-9A-Z]{16}\b|\bgh[pousr]_[A-Za-z0-9]{30,}|\bgithub_pat_[A-Za-z0-9_]{30,}|\bglpat-[A-Za-z0-9_\-]{16,}|\bxox[abprs]-[A-Za-z0-9\-]{10,}|\bAIza[0-9A-Za-z_\-]{35}|\b[rs]k[-_](?:live|test|proj)?[-_]?[A-Za-z0-9_\-]{20,}|\bnpm_[A-Za-z0-9]{30,}|\beyJ[A-Za-z0-9_\-]{8,}\.[A-Za-z0-9_\-]{8,}\.[A-Za-z0-9_\-]{8,}/
 }
@@ -157,7 +159,7 @@ private struct LineWords {
     var isKeyBegin: Bool { has(["-----begin "]) && has(["private key"]) }
     var isKeyEnd: Bool { has(["-----end "]) && has(["private key"]) }
 
-    /// Whether one of these stands anywhere in the line.
+    /// Returns whether any of `words` occurs in the line.
     func has(_ words: [String]) -> Bool {
         words.contains { word in
             let word = Array(word.utf8)

@@ -2,7 +2,7 @@ import Workloads
 
 /// Suggestions for mistyped input.
 package enum Spelling {
-    /// Keys that other tools' files have, and what a config file calls the same.
+    /// Maps keys from other tools' files to the equivalent keys of a mesh config file.
     package static let foreign = [
         "name": "workload", "ports": "serves", "expose": "serves", "depends_on": "needs",
         "healthcheck": "health", "links": "calls",
@@ -11,12 +11,12 @@ package enum Spelling {
         "logging": "log", "logs": "log",
     ]
 
-    /// The known word nearest to `word`, or nil where none is near.
+    /// Returns the known word that is most similar to `word`, or nil if none is close.
     package static func nearest(to word: String, among known: [String]) -> String? {
         SpellingSuggestion.nearest(to: word, among: known)
     }
 
-    /// The words of a command line, as a shell would see plain and quoted ones; only a suggestion.
+    /// Splits a command line into words, honouring simple quotes as a shell would. The result is used only in suggestions.
     package static func words(_ text: String) -> [String] {
         var words: [String] = []
         var word: String?

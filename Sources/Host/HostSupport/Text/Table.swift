@@ -1,11 +1,11 @@
-/// Columns for people to read: aligned, two spaces apart.
+/// A text table with aligned columns, two spaces apart.
 package struct Table {
     enum Alignment { case left, right }
 
     private let columns: [(title: String, alignment: Alignment)]
     private var rows: [[String]] = []
 
-    /// A title that begins with `>` stands over numbers, which are aligned at their right.
+    /// Creates a table. A title that begins with `>` marks a right-aligned column of numbers.
     package init(_ titles: [String]) {
         columns = titles.map {
             $0.hasPrefix(">") ? (String($0.dropFirst()), .right) : ($0, .left)
@@ -26,14 +26,14 @@ package struct Table {
         }.joined()
     }
 
-    /// A text of several lines, each with its end.
+    /// Like `visible`, but preserves the newlines of a multi-line text.
     package static func visibleLines(_ text: String) -> String {
         text.unicodeScalars.split(separator: "\n", omittingEmptySubsequences: false).map {
             visible(String($0))
         }.joined(separator: "\n")
     }
 
-    /// Names and versions come from peers: they must not send control codes to the terminal.
+    /// Replaces control characters with `?`, so that names and versions from peers can't send control codes to the terminal.
     package static func visible(_ text: String) -> String {
         String(
             String.UnicodeScalarView(

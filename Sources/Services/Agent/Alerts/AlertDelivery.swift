@@ -1,4 +1,4 @@
-// Sends one alert by curl. The address and the password reach it through a file in memory, never as arguments.
+// Sends one alert using curl. The address and the password are passed in an in-memory file, never as arguments.
 
 import Glibc
 import HostClient
@@ -11,7 +11,7 @@ package enum AlertDelivery {
     package struct Failure: Error {
         let kind: DeliveryFailure
         var detail = ""
-        /// The seconds that the receiver has asked for.
+        /// The delay in seconds that the receiver requested with `Retry-After`.
         var retryAfter: Int?
 
         package var text: String { kind.text + (detail.isEmpty ? "" : " (\(detail))") }
@@ -19,7 +19,7 @@ package enum AlertDelivery {
 
     private static let connectSeconds = 3
 
-    /// The process that the runner starts.
+    /// The entry point of the delivery process that the runner starts.
     package static func run() -> Never {
         let hex = getenv(AlertMessage.variable).map { String(cString: $0) } ?? ""
         unsetenv(AlertMessage.variable)

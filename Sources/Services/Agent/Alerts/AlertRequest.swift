@@ -1,4 +1,4 @@
-// A message in the form that its receiver wants, as options and input for curl. Pure.
+// Formats an alert for its receiver's protocol, as options and input for curl. Does no I/O.
 
 import HostClient
 import HostSupport
@@ -13,7 +13,7 @@ struct AlertRequest {
     private let text: String
     private let receiver: AlertReceiver
 
-    /// - Parameter isTest: for `mesh alerts test`; the message's trouble isn't told.
+    /// - Parameter isTest: true for `mesh alerts test`, which sends a test text instead of the message's problem.
     init(_ message: AlertMessage, isTest: Bool = false, at now: WallTime) {
         receiver = message.receiver
         title = isTest ? "mesh test alert" : Table.visible(message.title)
@@ -119,7 +119,8 @@ struct AlertRequest {
         options +=
             [("mail-from", from), ("upload-file", "-"), ("mail-rcpt-allowfails", nil)]
             + receiver.recipients.map { ("mail-rcpt", $0) }
-        // A password never crosses a network in the clear, unless the file says so.
+        // Require TLS when logging in to a remote server, so that the password isn't sent in the clear, unless the `tls` option
+        // says otherwise.
         let isLocal = ["localhost", "127.0.0.1", "::1"].contains(receiver.endpoint?.host)
         if let spec = receiver.options["tls"] {
             if spec == "true" { options.append(("ssl-reqd", nil)) }
@@ -139,7 +140,7 @@ struct AlertRequest {
         body = (head + [""] + text.split(separator: "\n").map(String.init)).map { $0 + "\r\n" }.joined()
     }
 
-    /// As RFC 5322 has it.
+    /// Formats a date according to RFC 5322.
     private static func date(_ time: WallTime) -> String {
         let date = WallTime.civil(daysSinceEpoch: time.seconds / 86_400)
         let months = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"]

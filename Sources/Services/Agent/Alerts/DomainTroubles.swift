@@ -1,4 +1,4 @@
-// The troubles that take the agent's view of the domain, in a file from which the runner takes them for alerts.
+// Detects the alert conditions that need the agent's view of the domain, and writes them to a file that the runner reads.
 
 import AgentLogic
 import HostClient
@@ -13,13 +13,13 @@ struct DomainTroubles {
     private static let intervalMilliseconds = 10_000
     private var nextLookAt = 0
 
-    /// Reasons are left out of the texts: they may name a user's files.
+    /// Writes the current problems to the file. Their causes are omitted from the texts, because they may name a user's files.
     mutating func note(_ groups: [VolumeGroup], _ view: VolumeView, _ domain: DomainHosts) throws {
         guard MonotonicTime.awakeMilliseconds() >= nextLookAt, let own = view.status(of: view.list.host)
         else { return }
         nextLookAt = MonotonicTime.awakeMilliseconds() + DomainTroubles.intervalMilliseconds
         var troubles: [Trouble] = []
-        // The first living host reports the services that none runs.
+        // Only the first live host reports the services that no host runs, so that each is reported once.
         if view.hosts.first(where: { $0.isAlive && $0.hostStatus.details.lineages != nil })?.hostStatus.host
             == own.host
         {

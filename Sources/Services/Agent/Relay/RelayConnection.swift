@@ -4,7 +4,7 @@ import CLinuxShims
 import Glibc
 import SystemIO
 
-/// A side of a connection.
+/// The client's or the callee's socket of a relayed connection.
 struct RelaySide {
     let socket: Int32
     /// Bytes not yet written to this side.
@@ -38,7 +38,7 @@ final class RelayConnection {
         case goesOn
         /// Both sides have finished sending.
         case ended
-        /// A side is gone; the other sees a reset.
+        /// A socket has failed, so the other side is reset.
         case failed
     }
 
@@ -51,7 +51,7 @@ final class RelayConnection {
         self.callee = RelaySide(callee)
     }
 
-    /// Does what a socket is ready for.
+    /// Handles the epoll events of one of the connection's sockets.
     ///
     /// - Parameter scratch: a buffer for bytes in transit; its content isn't needed afterwards.
     func proceed(_ socket: Int32, _ events: UInt32, _ scratch: UnsafeMutableRawBufferPointer) -> State {

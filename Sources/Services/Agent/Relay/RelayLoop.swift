@@ -1,5 +1,5 @@
-// Passes connections on inside a workload. Its listeners come by a channel, each with the name and port to call; it ends with
-// that channel.
+// A TCP relay that runs inside a workload. It receives its listening sockets over a channel, each with the name and port to
+// connect to, and stops when that channel closes.
 
 import CLinuxShims
 import Glibc
@@ -7,7 +7,7 @@ import HostSupport
 import SystemIO
 
 final class RelayLoop {
-    /// Descriptors other than connections: streams, listeners, epoll.
+    /// The number of descriptors reserved for other uses than connections: standard streams, listeners and epoll.
     static let otherDescriptors = 64
     private static let scratchBytes = 256 << 10
     /// The most connections accepted before other events are handled.
@@ -18,11 +18,11 @@ final class RelayLoop {
     private let connectionsMaximum: Int
     /// The address to which each listener's connections are relayed.
     private var callees: [Int32: ResolvedAddress] = [:]
-    /// Keyed by both sockets of each connection.
+    /// The open connections, keyed by each of their two sockets.
     private var connections: [Int32: RelayConnection] = [:]
     /// The connections to close at the end of this iteration.
     private var over: [(connection: RelayConnection, isReset: Bool)] = []
-    /// Whether the listeners wait until some connection has ended.
+    /// Whether accepting is paused until a connection closes.
     private var isFull = false
     private let scratch = UnsafeMutableRawBufferPointer.allocate(byteCount: scratchBytes, alignment: 16)
 
@@ -37,11 +37,11 @@ final class RelayLoop {
         close(epoll)
     }
 
-    /// Returns when the channel's other end is closed.
+    /// Runs the event loop until the channel's other end is closed.
     func run() {
         var ready = [mesh_readiness](repeating: mesh_readiness(), count: 128)
         while true {
-            // The loop may be full for lack of memory or system descriptors, so it retries after a timeout.
+            // Resume accepting after a timeout, because the pause may be due to a temporary lack of memory or system descriptors.
             let count = mesh_epoll_ready(epoll, &ready, Int32(ready.count), isFull ? 1_000 : -1)
             if isFull { listen(true) }
             for entry in ready.prefix(Int(max(0, count))) {
@@ -53,7 +53,8 @@ final class RelayLoop {
                     proceed(connection, entry)
                 }
             }
-            // Close only now: a reused descriptor would get the pending events of its former connection.
+            // Close connections only after the batch of events, because a reused descriptor would get the pending events of its
+            // previous connection.
             for (connection, isReset) in over { connection.close(isReset: isReset) }
             over.removeAll()
         }
@@ -61,7 +62,7 @@ final class RelayLoop {
 
     // MARK: Listeners
 
-    /// False where the channel has ended.
+    /// Receives a listening socket from the channel. Returns false if the channel was closed.
     private func takeListener() -> Bool {
         var bytes = [UInt8](repeating: 0, count: 512)
         var descriptors: [Int32] = [-1]
@@ -81,7 +82,7 @@ final class RelayLoop {
         return true
     }
 
-    /// While the listeners aren't watched, new clients wait in the backlog.
+    /// Pauses or resumes accepting. While it is paused, new clients wait in the listen backlog.
     private func listen(_ isOn: Bool) {
         guard isFull == isOn else { return }
         isFull = !isOn
@@ -111,7 +112,7 @@ final class RelayLoop {
             let callee = Socket.make(address.socketFamily, isBlocking: false)
         else { return false }
         Socket.set(.noDelay, on: callee)
-        // An immediate failure is detected the same way as a later one.
+        // The result is ignored, because an immediate failure is detected the same way as a later one.
         _ = Socket.connect(callee, to: address)
         let connection = RelayConnection(client: client, callee: callee)
         (connections[client], connections[callee]) = (connection, connection)

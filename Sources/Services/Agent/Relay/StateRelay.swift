@@ -1,5 +1,5 @@
-// The program that runs in place of a service that mesh's own state answers: connections to 6379 are passed on to `state.mesh`.
-// With arguments (`web.shop.mesh:9090`) it does the same for each of these ports, in place of a Kubernetes Service.
+// The program that replaces a Redis service with mesh's own state store, by relaying port 6379 to `state.mesh`. With arguments
+// (`web.shop.mesh:9090`), it relays each of those ports instead, in place of a Kubernetes Service.
 
 import CLinuxShims
 import Glibc
@@ -9,7 +9,9 @@ import Primitives
 import SystemIO
 
 package enum StateRelay {
-    /// - Parameter targets: `NAME:PORT`.
+    /// Listens on the port of each target, and relays its connections.
+    ///
+    /// - Parameter targets: each as `NAME:PORT`.
     package static func run(_ targets: [String]) -> Never {
         guard let ends = Socket.pair(.packets, isBlocking: true) else {
             StandardError.write("cannot create a socket: \(errorText(errno))\n")
@@ -28,12 +30,12 @@ package enum StateRelay {
         var limit = rlimit()
         getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit)
         let most = max(1, Int(clamping: limit.rlim_cur / 2) - RelayLoop.otherDescriptors)
-        // The other end stays open, so that the loop runs until it is asked to end.
+        // The channel's other end stays open, so that the loop runs until the process is terminated.
         RelayLoop(channel: ends.0, connectionsMaximum: most).run()
         exit(0)
     }
 
-    /// On all addresses, IPv6's too.
+    /// Returns a listener on all addresses, including IPv6 if available.
     private static func listener(_ port: UInt16) -> Int32? {
         for address in [IPAddress(high: 0, low: 0), IPAddress(v4: 0)] {
             let listener = Socket.listening(at: Endpoint(address, port), backlog: 1_024, isBlocking: false) {

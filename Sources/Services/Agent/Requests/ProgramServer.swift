@@ -1,4 +1,5 @@
-// Runs `mesh exec` or `mesh run` here for an operator on another host. The program doesn't outlive the link, or the key.
+// Runs `mesh exec` or `mesh run` on this host for an operator on another host. The program is terminated if the link closes or
+// the operator's key becomes invalid.
 
 import CLinuxShims
 import Glibc
@@ -15,12 +16,12 @@ final class ProgramServer {
     private var process: pid_t = 0
     private var input: Int32 = -1
     private var outputs: [(descriptor: Int32, frame: ProgramFrame)] = []
-    /// An empty chunk ends the input.
+    /// The input chunks that aren't yet written to the program. An empty chunk means end of file.
     private var waiting: [ArraySlice<UInt8>] = []
-    /// Set until the program reads an input that is only offered.
+    /// Detects the program's first read if its input is only offered (`InputOffer`); nil after that read.
     private var watch: ReadWatch?
     private var written: Int = 0
-    /// The secrets and configs that came with a run, which go when it ends.
+    /// The secret and config files that were sent with a `mesh run`, which are deleted when it exits.
     private var sentFiles: [String] = []
 
     init(_ query: HostQuery, _ server: QueryServer) throws {
@@ -29,7 +30,7 @@ final class ProgramServer {
                 try? ProgramOrder(canonical: $0, needsWords: query.kind == .exec)
             })
         else { throw HostMessage.unexpected }
-        // An id has to be one of that workload's instances.
+        // If the instance is given by ID, it must belong to the workload for which the caller is authorized.
         let isOfWorkload =
             try InstanceName(instance).workload == workload
             || query.kind == .exec
@@ -43,7 +44,7 @@ final class ProgramServer {
             to: winsize(
                 ws_row: UInt16(clamping: query.details["rows"].integer ?? 0),
                 ws_col: UInt16(clamping: query.details["columns"].integer ?? 0), ws_xpixel: 0, ws_ypixel: 0))
-        // Arguments and variables may be secrets.
+        // Log only the program's name, because arguments and variables may be secrets.
         let program = order.words.first.map { String(decoding: $0, as: UTF8.self) } ?? "the default command"
         AgentLog.write(
             "\(server.link.peer.host) runs \(program) in \(workload) using mesh \(query.kind.rawValue)")
@@ -53,7 +54,7 @@ final class ProgramServer {
     private func start(_ query: HostQuery, _ order: ProgramOrder, in instance: String) throws {
         var words = [try ProgramSearch.installed(), query.kind.rawValue, "--local"].map { Array($0.utf8) }
         var variables: [[UInt8]] = []
-        // The order's variables may be secrets.
+        // Pass the request in an in-memory file, because its variables may be secrets.
         let orderFile: InheritedFile? = query.kind == .exec ? try InheritedFile(order.encoded()) : nil
         let specFile: InheritedFile? = query.kind == .run ? try sentSpec(query) : nil
         defer { withExtendedLifetime((orderFile, specFile)) {} }
@@ -66,7 +67,7 @@ final class ProgramServer {
             variables.append(Array("\(OrderedRun.specVariable)=\(specFile.descriptor)".utf8))
         } else {
             variables = order.environment.filter { $0.starts(with: "TERM=".utf8) }
-            // On this host the image's name may lead to another version than the ordered one.
+            // Pin the deployed image, because the image's name may resolve to another version on this host.
             let spec: WorkloadSpec? = StoredOrders.specs(in: server.paths).first {
                 $0.key.description == instance
             }?.value
@@ -100,10 +101,10 @@ final class ProgramServer {
         for stream in Set(streams) { close(stream) }
     }
 
-    /// The service as the caller's file has it; nil if the applied version is to run.
+    /// Returns an in-memory file with the spec that the caller sent, or nil if the applied version should run.
     private func sentSpec(_ query: HostQuery) throws -> InheritedFile? {
         guard let text = query.details["spec"].text else { return nil }
-        // The caller's key was checked for the query's name alone.
+        // The spec must be for the workload that the query names, because the caller's key was checked only for that name.
         guard let bytes = [UInt8](hex: text), let spec = try? WorkloadSpec(canonical: bytes),
             spec.workload.description == query.name, spec.typed?.workload == spec.workload,
             spec.files.allSatisfy({ GeneratedVolume.isNameOfFile($0.name) })
@@ -139,13 +140,13 @@ final class ProgramServer {
         for index in outputs.indices { while try pass(index) {} }
         try reportRead()
         try server.send(ProgramFrame.end.with(numbers: [UInt16(truncatingIfNeeded: status)]))
-        // Input that is still on its way would reset the connection before the end is read.
+        // Drain the remaining input, which would otherwise reset the connection before the caller has read the exit status.
         server.link.stream.setTimeout(seconds: HostLink.silenceSeconds)
         while (try? server.link.receive(atMost: 2 * ProgramFrame.inputBytes)) != nil {}
         _exit(0)
     }
 
-    /// - Returns: whether the program has ended.
+    /// Runs one iteration of the relay loop, and returns whether the program has exited.
     private func step(_ ending: Int32) throws -> Bool {
         var polled = ([ending, server.link.stream.descriptor] + outputs.map(\.descriptor)).map(
             Poll.Source.input)
@@ -185,7 +186,7 @@ final class ProgramServer {
             let count = bytes.withUnsafeBytes { write(input, $0.baseAddress, $0.count) }
             if count < 0, errno == EAGAIN || errno == EINTR { return }
             guard count > 0 else {
-                // The end, or nobody reads: the caller gets no more credit.
+                // End of input, or the program has stopped reading. Send no acknowledgement, so that the caller sends no more.
                 if terminal == nil, input >= 0 { close(input) }
                 input = -1
                 waiting = []
@@ -199,7 +200,7 @@ final class ProgramServer {
         }
     }
 
-    /// - Returns: whether there was something.
+    /// Forwards available output of one stream to the caller, and returns whether there was any.
     @discardableResult
     private func pass(_ index: Int) throws -> Bool {
         var buffer = [UInt8](repeating: 0, count: 56 << 10)

@@ -1,4 +1,4 @@
-// Answers another host's query, about the names that its operator's key covers, and for as long as that key is valid.
+// Answers another host's query, but only about the workloads that its operator key covers, and only while that key is valid.
 
 import AgentLogic
 import Glibc
@@ -23,7 +23,7 @@ final class QueryServer {
 
     func serve(_ query: HostQuery) throws {
         guard !link.peer.operates.isEmpty else { throw refusal() }
-        // The caller may be a pager. A lost caller's connection is reset by the sidecar.
+        // Disable the timeout, because the caller may be blocked by a pager. The sidecar resets the connection of a lost caller.
         link.stream.setTimeout(seconds: 0)
         link.stopWatchingPeer()
         let reports = HostReports(paths: paths, covers: covers)
@@ -57,7 +57,7 @@ final class QueryServer {
         try link.send(.done)
     }
 
-    /// A volume of a workload that the caller may not operate stays.
+    /// Discards workloads' data, unless it includes a volume of a workload that the caller may not operate.
     private func discard(_ data: DataDiscard) throws {
         let users: [WorkloadName] = StoredOrders.specs(in: paths).filter {
             $0.value.volumes.contains(where: data.volumes.contains)
@@ -84,7 +84,7 @@ final class QueryServer {
         try link.send(.bytes(bytes))
     }
 
-    /// Throws once the caller's key is revoked, or has ended.
+    /// Throws if the caller's operator key was revoked or has expired. The check runs at most once a second.
     func checkKey() throws {
         guard MonotonicTime.awakeMilliseconds() - checkedAt >= 1_000 else { return }
         let before = link.peer.operates
@@ -93,7 +93,7 @@ final class QueryServer {
         checkedAt = MonotonicTime.awakeMilliseconds()
     }
 
-    /// Ends the process where the caller has hung up.
+    /// Sleeps for `milliseconds`, and exits the process if the caller disconnects.
     func pause(milliseconds: Int) throws {
         if Poll.wait(for: .input(link.stream.descriptor), milliseconds: milliseconds) == .ready { _exit(0) }
     }

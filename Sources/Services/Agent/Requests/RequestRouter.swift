@@ -1,4 +1,4 @@
-// Serves one connection of another host, and hands each request to the code for its subject.
+// Serves one connection from another host, and dispatches each request to its handler.
 
 import AgentLogic
 import HostClient
@@ -12,10 +12,11 @@ import Workloads
 package final class RequestRouter {
     private let link: HostLink
     private let paths: MeshPaths
-    /// Made at the first request that isn't a query: only queries are answered before this host hears its domain.
+    /// The handler of volume requests. It is created at the first request that needs it, because it requires the domain's state,
+    /// which queries don't.
     private var volumes: VolumeRequests?
 
-    /// Returns once the caller has proved its host.
+    /// Runs the handshake, and returns once the calling host is authenticated.
     package init(_ connection: Int32, _ paths: MeshPaths) throws {
         link = try HostLink(connection, isCaller: false, paths)
         self.paths = paths
@@ -40,7 +41,7 @@ package final class RequestRouter {
     }
 
     private func answer(_ request: HostMessage) throws -> HostMessage {
-        // A host that has just booted answers this before it hears its domain.
+        // Handle this first, so that a host that has just booted can answer it before it has the domain's state.
         if request == .inventory { return .bytes(HostInventory.answer(paths).encoded()) }
         if let answer = try ProjectTransfer(paths).answer(request, over: link) { return answer }
         let volumes: VolumeRequests = try self.volumes ?? VolumeRequests(link, paths)
@@ -88,7 +89,7 @@ package final class RequestRouter {
     private func refuse(_ reason: CommandError) throws {
         volumes?.resume()
         try link.send(.refused(what: reason.what, fix: reason.fix))
-        // The caller may still be sending blocks, and reads the reason after the last one.
+        // Drain the input, because the caller may still be sending blocks and reads the refusal only after the last one.
         link.stream.setTimeout(seconds: HostLink.silenceSeconds)
         while (try? link.receive(atMost: SnapshotIndex.blockBytes)) != nil {}
     }

@@ -1,6 +1,7 @@
-// The agent's places for other hosts' requests. Each kind has its own, so that streams never keep a copy or a shell out.
+// Limits the agent's concurrent requests from other hosts. Each kind of request has its own slots, so that streams can't crowd
+// out a copy or a shell.
 //
-// A place is a lock on one byte of a file that the agent's processes inherit. The kernel frees it when its process ends.
+// A slot is a lock on one byte of a file that the agent's processes inherit. The kernel releases it when its process exits.
 
 import CLinuxShims
 import Glibc
@@ -10,11 +11,11 @@ import Inspection
 
 package struct RequestSlots {
     enum Kind: CaseIterable {
-        /// Copies, moves, backups, certificates, upgrades, and queries that are answered once.
+        /// Copies, moves, backups, certificates, upgrades, and queries with a single response.
         case work
         /// `mesh exec` and `mesh run`.
         case program
-        /// Followed logs, flows and figures.
+        /// Streamed logs, flows and statistics.
         case stream
 
         var maximum: Int {
@@ -33,14 +34,14 @@ package struct RequestSlots {
         }
     }
 
-    /// The reserve is for connections that have not named their request yet, or are being refused.
+    /// The maximum number of connections: all slots, plus 128 for connections that haven't sent their request yet or are being refused.
     static let connectionsMaximum: Int = Kind.allCases.reduce(128) { $0 + $1.maximum }
 
     private let file: Int32 = mesh_memory_file("request slots")
 
     package init() {}
 
-    /// Takes a place for the rest of this process's life.
+    /// Acquires a slot until this process exits. Throws if all slots of that kind are taken.
     func take(_ kind: Kind) throws(CommandError) {
         let first: Int = Kind.allCases.prefix { $0 != kind }.reduce(0) { $0 + $1.maximum }
         for place in first..<first + kind.maximum {
@@ -49,7 +50,7 @@ package struct RequestSlots {
                 Int16(F_WRLCK), Int16(SEEK_SET), off_t(place), 1
             )
             guard fcntl(file, F_SETLK, &lock) == 0 else { continue }
-            // Hundreds of streams look for new lines many times a second.
+            // Lower the priority of streams, because hundreds of them may poll for new lines many times a second.
             if kind == .stream { setpriority(__priority_which_t(PRIO_PROCESS.rawValue), 0, 19) }
             return
         }

@@ -1,4 +1,5 @@
-// Answers another host's requests about volumes. Each is judged by this host's own orders, and by the caller's certificates.
+// Answers another host's requests about volumes. Each is authorized against this host's own deployment orders and the caller's
+// certificates.
 
 import AgentLogic
 import ConfigFiles
@@ -19,10 +20,10 @@ final class VolumeRequests {
     private let paths: MeshPaths
     private let own: HostPeer
     let hosts: DomainHosts
-    /// The link to the host that a move goes to, kept from the first pass for the last one.
+    /// The link to the destination host of a move, retained from the first copy pass for the final one.
     private var target: HostLink?
     private let move = MoveSource()
-    /// See `ServicePause`.
+    /// The signed orders that restart a paused service. See `ServicePause`.
     private var resumptions: [[UInt8]] = []
 
     init(_ link: HostLink, _ paths: MeshPaths) throws {
@@ -40,13 +41,14 @@ final class VolumeRequests {
         resumptions = []
     }
 
-    /// Keeps the orders that `resume` sends.
+    /// Stores the signed orders that `resume` submits to restart the volume's services.
     func hold(_ orders: [[UInt8]], for volume: String) throws {
         _ = try operated(volume)
         resumptions = orders
     }
 
-    /// A request can arrive before the order that caused it, so this waits briefly for the expected group.
+    /// Returns the group that uses `volume`, waiting briefly for the expected one because a request can arrive before the order
+    /// that caused it.
     ///
     /// - Returns: the current group, which the caller must still check.
     private func group(withVolume volume: String, awaiting isExpected: (VolumeGroup) -> Bool) throws
@@ -60,8 +62,10 @@ final class VolumeRequests {
         return try found ?? hosts.group(withVolume: volume)
     }
 
+    /// Returns the group that uses `volume`, after verifying that the peer may operate it.
+    ///
     /// - Parameters:
-    ///   - isHome: whether the request is meant for the volume's home.
+    ///   - isHome: whether this host must be the volume's home host.
     ///   - workloads: the members that the caller expects the group to have; empty for any.
     func operated(_ volume: String, isHome: Bool = false, workloads: [String] = []) throws -> VolumeGroup {
         func hasMembers(_ group: VolumeGroup) -> Bool { workloads.isEmpty || group.workloads == workloads }
@@ -93,15 +97,15 @@ final class VolumeRequests {
         }
     }
 
-    // MARK: The holder of a copy
+    // MARK: Requests to a host that stores a copy
 
-    /// - Returns: whether this host's copy is that snapshot. Otherwise the home has to offer it.
+    /// Returns whether this host's copy is the snapshot with this digest. If not, the volume's home host has to offer the snapshot.
     func confirm(_ record: VolumeRecord, _ digest: [UInt8]) throws -> Bool {
         let record: VolumeRecord = try admitted(record)
         return try HeldCopy(of: record.volumes, paths).confirm(record, digest)
     }
 
-    /// A home's record, as this host is to keep it.
+    /// Validates a copy record from the volume's home host, and returns it in the form in which this host stores it.
     private func admitted(_ record: VolumeRecord) throws -> VolumeRecord {
         var record = record
         record.ownClock = record.sourceClock == 0 ? 0 : VolumeRecords.clock
@@ -111,7 +115,7 @@ final class VolumeRequests {
                 && record.workloads == group.workloads
         }
         let group: VolumeGroup = try group(withVolume: record.volumes.first ?? "", awaiting: matches)
-        // A former home that hasn't heard of its successor must not overwrite the successor's copies.
+        // A previous home host that doesn't know of its successor must not overwrite the successor's copies.
         guard matches(group), record.source == peer.host, peer.mayRun(group.workloads) else {
             throw CommandError(
                 "the host rejected the copy, which doesn't match its deployment: "
@@ -133,7 +137,7 @@ final class VolumeRequests {
         let records = VolumeRecords(paths: paths)
         if records.copies(of: record.volumes).isEmpty {
             fetchPrerequisites(of: record)
-            // The home may have changed during a long fetch.
+            // Validate again, because the volume's home host may have changed during a long fetch.
             _ = try admitted(offered)
         }
         if let newer = records.copies(of: record.volumes).first(where: {
@@ -145,7 +149,7 @@ final class VolumeRequests {
         }
         do {
             let copy = try HeldCopy(of: record.volumes, paths)
-            // The record counts as it is under the copy's lock.
+            // Read the record again under the copy's lock, because only that value is authoritative.
             if let held = copy.record,
                 CopyRules.verdict(on: record, over: held) != .replace
             {
@@ -153,7 +157,7 @@ final class VolumeRequests {
             }
             try copy.receive(record, digest, over: link)
         }
-        // Copies from the time when the service had other volumes.
+        // Retire the superseded copies from the time when the service had a different set of volumes.
         for older in records.copies(of: record.volumes) where older.volumes != record.volumes {
             guard
                 CopyRules.isSuperseded(
@@ -169,18 +173,20 @@ final class VolumeRequests {
             of: copy, among: VolumeRecords(paths: paths).copies(of: copy.volumes), try hosts.volumeView())
     }
 
-    /// Fetches what may exist only on the home, because users take a listed copy to mean that the home can be lost.
+    /// Fetches the images and project files that may exist only on the volume's home host, because users take a listed copy to
+    /// mean that the home host can be lost.
     ///
     /// A failure must not leave the data unprotected, so it is only logged. The agent's jobs retry both steps.
     private func fetchPrerequisites(of record: VolumeRecord) {
         let namespaces: Set<String> = StandbyImages.namespaces(of: [record])
         var home: DomainHosts.Host?
-        // A new host may have neither the home's status nor the orders' sealed parts, which name images and files.
+        // Wait, because a new host may not yet have the home host's status or the orders' encrypted parts, which name the images
+        // and files.
         let group: VolumeGroup? = try? group(withVolume: record.volumes[0]) { group in
             home = try? hosts.all().first { $0.hostStatus.host == record.source }
             return home?.isAlive == true && !group.members.contains(where: \.spec.isOutline)
         }
-        // A home that is shutting down has time only for its data.
+        // Skip the fetch if the home host is shutting down, because it has time only for its data.
         guard let group, home?.hostStatus.duty != .drained else { return }
         do {
             _ = try ProjectTransfer(paths).fetch(
@@ -216,7 +222,7 @@ final class VolumeRequests {
         let records = VolumeRecords(paths: paths)
         guard let record = records.copies(of: group.volumes).first, record.time >= time else {
             let lineages = LineageRecords(paths: paths)
-            // Another group of the lost home has had its volumes in the same copy.
+            // Succeed if these volumes were already adopted with another group of the lost home host that shared the same copy.
             if isLoss, group.dataVolumes.compactMap(lineages.record).allSatisfy({ $0.chosenOver != nil }),
                 group.dataVolumes.contains(where: { records.record(of: $0)?.takeover?.source == group.home })
             {
@@ -225,11 +231,12 @@ final class VolumeRequests {
             throw CommandError(
                 "the host no longer has that copy of \(group.title)'s data", fix: "see mesh volume list")
         }
-        // If the home's volume is blocked, no move is under way, and the user has chosen this copy.
+        // Skip this check if the home host's volume is blocked, because then the user has chosen this copy and no move is under way.
         if !isLoss, try HeldVolume(among: group.volumes, home: group.home, hosts) == nil {
             try refuseRestored(since: record)
         }
-        // The adoption ends the copy, which may be the only one of services that were in this group until a moment ago.
+        // After a loss, adopt the volumes of all the lost host's groups. Adoption removes the copy, which may be the only one for
+        // services that have just left this group.
         let wanted: [String] =
             isLoss ? try hosts.groups().filter { $0.home == group.home }.flatMap(\.volumes) : group.volumes
         try HeldCopy(of: record.volumes, paths).adopt(
@@ -238,7 +245,8 @@ final class VolumeRequests {
             takeover: isLoss ? record.takeover(at: VolumeRecords.clock) : nil)
     }
 
-    /// A restore on this host may overtake a move to it, and has already promised its data to the service.
+    /// Throws if a volume was restored on this host after `copy` was made. Such a restore may overtake a move, and its data was
+    /// already promised to the service.
     private func refuseRestored(since copy: VolumeRecord) throws {
         for volume in copy.volumes {
             guard let own = LineageRecords(paths: paths).record(of: volume), own.chosenOver != nil,
@@ -252,7 +260,8 @@ final class VolumeRequests {
         }
     }
 
-    /// An operator could learn the same by an order that mounts them.
+    /// Returns 1 for each path that exists, and 0 otherwise. Any operator may ask, because deploying a workload that mounts the
+    /// paths would reveal the same.
     func find(_ paths: [String]) throws -> [UInt8] {
         guard !link.peer.operates.isEmpty else {
             throw CommandError(
@@ -267,7 +276,9 @@ final class VolumeRequests {
         try VolumeExaminer(group, paths).accept(acceptance)
     }
 
-    /// - Parameter lineages: the home's; empty for a person's command.
+    /// Deletes or sets aside this host's copies of a volume.
+    ///
+    /// - Parameter lineages: the home host's lineages; empty if a user requested the deletion.
     func drop(_ volume: String, _ lineages: [String: Lineage]) throws {
         let peer: HostPeer = link.peer
         let home = (try? hosts.group(withVolume: volume))?.home
@@ -289,7 +300,7 @@ final class VolumeRequests {
         }
     }
 
-    // MARK: The home
+    // MARK: Requests to a volume's home host
 
     func useAside(_ title: String) throws -> [String] {
         let group: VolumeGroup = try operated(String(title.prefix { $0 != "@" }), isHome: true)
@@ -297,7 +308,8 @@ final class VolumeRequests {
         return OriginDirectory.returnData(of: group, paths)
     }
 
-    /// An operator could make the same changes by an order that mounts the volume. The workload needs no order yet.
+    /// Applies file edits to a volume, even if the workload isn't deployed yet. An operator could make the same changes by
+    /// deploying a workload that mounts the volume.
     func edit(_ volume: String, of workload: String, _ edits: [UInt8]) throws -> [UInt8] {
         let managed = ManagedVolume(volume, in: paths)
         guard link.peer.mayOperate([workload]), workload.hasPrefix(managed.namespace + "/"),
@@ -330,7 +342,8 @@ final class VolumeRequests {
         }
         try CommandError.at(host) { try sender.send(over: link) }
         if isLast {
-            // A full disk may have no room for the receipt. The volumes are then set aside, and not removed.
+            // Errors are ignored, because a full disk may have no space for the receipt. The volumes are then set aside instead
+            // of being removed.
             try? KeyFiles.replace(CopySender.receipt(group, paths), sender.receipt(from: host))
             MovedBind.noteDeparture(of: group, paths)
             resumptions = []

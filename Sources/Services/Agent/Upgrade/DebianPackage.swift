@@ -1,4 +1,5 @@
-// mesh as a Debian package: what a package needs, its installation beside other users of apt, and a copy of the installed one.
+// Handles mesh as a Debian package: its dependencies, its installation alongside other users of apt, and repacking the installed
+// version.
 
 import Glibc
 import HostClient
@@ -8,7 +9,7 @@ import SystemIO
 package struct DebianPackage: Equatable {
     let version: String
     let architecture: String
-    /// As `apt-get satisfy` takes them.
+    /// The package's dependencies, in the syntax of `apt-get satisfy`.
     let dependencies: String
 
     private static let name = "mesh"
@@ -32,7 +33,7 @@ package struct DebianPackage: Equatable {
         self = read
     }
 
-    /// Nil also where dpkg has left its installation unfinished.
+    /// The installed package; nil if there is none, or if dpkg has left its installation unfinished.
     static var installed: DebianPackage? {
         let query = ["dpkg-query", "--show", "--showformat=${db:Status-Status}\\n" + format, name]
         guard let lines = try? run(query).outputLines, lines.first == "installed" else { return nil }
@@ -43,7 +44,7 @@ package struct DebianPackage: Equatable {
 
     // MARK: Dependencies
 
-    /// The packages that apt would add or upgrade for this one. Throws where this host can't have it.
+    /// Returns the packages that apt would add or upgrade for this one. Throws if the package can't be installed on this host.
     func missingDependencies() throws(CommandError) -> [String] {
         let own: String = try Self.run(["dpkg", "--print-architecture"]).outputLines[0]
         guard [own, "all"].contains(architecture) else {
@@ -51,19 +52,20 @@ package struct DebianPackage: Equatable {
                 "the package is for \(architecture), but this host is \(own)",
                 fix: "upgrade each architecture separately, with --host NAME and a matching package")
         }
-        // apt does nothing beside an unfinished installation, which only dpkg can replace.
+        // Skip apt if the dependencies are unchanged, or if an installation is unfinished: apt then does nothing, and only dpkg
+        // can replace it.
         guard let installed = Self.installed, installed.dependencies != dependencies else { return [] }
-        // `Inst NAME [PRESENT VERSION] (NEXT VERSION …)`
+        // Parse lines of the form `Inst NAME [PRESENT VERSION] (NEXT VERSION …)`.
         let lines: [[Substring]] = try satisfy(["--simulate"]).outputLines.map { $0.split(separator: " ") }
         return lines.filter { $0.count > 2 && $0[0] == "Inst" }.map { String($0[1]) }
     }
 
-    /// New ones are marked as automatic, so `apt autoremove` takes them away again after an upgrade that has failed.
+    /// Installs the missing dependencies. They are marked as automatic, so that `apt autoremove` removes them after a failed upgrade.
     func addDependencies(say: (String) -> Void) throws(CommandError) {
         let missing: [String] = try missingDependencies()
         guard !missing.isEmpty else { return }
         close(try Self.lock(say: say))
-        // apt marks all that it is asked to satisfy as chosen by hand, also what is installed already.
+        // Remember the manual packages, because `apt-get satisfy` marks all requested packages as manual, even those already installed.
         let chosen: [String] = try Self.run(["apt-mark", "showmanual"]).outputLines
         _ = try satisfy(["-o", "DPkg::Lock::Timeout=\(Self.lockSeconds)"])
         let marked = Set(try Self.run(["apt-mark", "showmanual"]).outputLines).subtracting(chosen)
@@ -86,7 +88,7 @@ package struct DebianPackage: Equatable {
 
     // MARK: Installation
 
-    /// The package's scripts restart nothing, since the caller does that after its trial.
+    /// Installs the package with dpkg. Its scripts restart nothing, because the caller does that after testing the release.
     static func install(_ file: String, say: (String) -> Void) throws(CommandError) {
         let lock: Int32 = try lock(say: say)
         defer { close(lock) }
@@ -111,7 +113,8 @@ package struct DebianPackage: Equatable {
             "another program has held \(lockFile) for \(lockSeconds) s", fix: "try again when it finishes")
     }
 
-    /// Packs the installed files, scripts and description again. apt keeps no copy of a package that came as a file.
+    /// Repacks the installed files, scripts and control data into a package, because apt retains no copy of a package that was
+    /// installed from a file.
     static func packInstalled(into file: String) throws(CommandError) {
         let tree: String = file + ".tree"
         _ = try? removeTree(tree)
@@ -124,7 +127,8 @@ package struct DebianPackage: Equatable {
         }
     }
 
-    /// dpkg lists files that its own settings leave out, such as manual pages.
+    /// The script that repacks the package. It skips missing files, because dpkg also lists those that its settings exclude, such
+    /// as manual pages.
     private static let packingScript = """
         umask 022
         mkdir -p -- "$2/DEBIAN"
@@ -140,7 +144,9 @@ package struct DebianPackage: Equatable {
         TMPDIR=${2%/*} dpkg-deb --root-owner-group -Znone --build "$2" "$3"
         """
 
-    /// - Parameter words: may begin with variables.
+    /// Runs a command through env(1).
+    ///
+    /// - Parameter words: the command, which may begin with `NAME=value` variables.
     private static func run(_ words: [String]) throws(CommandError) -> ToolRun {
         // dpkg refuses to work without root's directories on the PATH.
         let searchPath: String = getenv("PATH").map { String(cString: $0) } ?? "/usr/bin:/bin"

@@ -1,7 +1,7 @@
 // `mesh upgrade-host REQUEST`: carries out the steps of an `UpgradeController` on this host.
 //
-// Each step looks at what runs, and does only what is missing, so an upgrade that was interrupted can be repeated.
-// `UpgradeService` starts this process with its lock as standard input, and reads its reports from standard output.
+// Each step inspects what is running and does only what is missing, so an interrupted upgrade can be repeated. `UpgradeService`
+// starts this process with its lock as standard input, and reads its reports from standard output.
 
 import AgentLogic
 import CLinuxShims
@@ -15,23 +15,23 @@ import Workloads
 package final class HostUpgrade {
     private typealias Controller = UpgradeController<CommandError>
 
-    /// A hidden subcommand.
+    /// The name of the hidden subcommand that runs the upgrade.
     static let subcommand = "upgrade-host"
 
     private let request: UpgradeRequest
     private let directories: MeshDirectories
     private let paths: MeshPaths
     private var installation: Installation
-    /// The files that have come.
+    /// The release files that were needed, and so were transferred to this host.
     private var files: [ReleaseFile] = []
-    /// The unit that ran each daemon before the upgrade.
+    /// The systemd unit that ran each daemon before the upgrade.
     private var units: [Controller.Daemon: String] = [:]
-    /// Of the last survey.
+    /// The outdated sidecars that the last survey found.
     private var sidecars: [RunningSidecar] = []
 
     package static func runIfNamed(_ words: [String]) {
         guard words.count == 2, words[0] == subcommand else { return }
-        // No program that is started here may hold the lock.
+        // Move the lock from standard input to a close-on-exec descriptor, so that no program started here holds it.
         _ = mesh_close_range(3, .max)
         _ = fcntl(STDIN_FILENO, F_DUPFD_CLOEXEC, 3)
         dup2(open("/dev/null", O_RDONLY | O_CLOEXEC), STDIN_FILENO)
@@ -72,7 +72,7 @@ package final class HostUpgrade {
         report(outcome)
     }
 
-    /// - Returns: how many leaders are left.
+    /// Runs all steps of the upgrade, and returns the number of leader sidecars that still have to be replaced.
     private func upgrade() throws(CommandError) -> Int {
         files = try installation.neededFiles()
         var running: Set<Controller.Daemon> = []
@@ -135,7 +135,8 @@ package final class HostUpgrade {
 
     // MARK: Files
 
-    /// An upgrade that is repeated, or comes back for its leaders, keeps the saved release of its first attempt.
+    /// Saves the current release for a rollback. An upgrade that is repeated, or resumed to replace the leader sidecars, retains
+    /// the release saved by its first attempt.
     private func keepFormer() throws {
         let directory = paths.formerReleaseDirectory
         let mark = Array(ReleaseFile.executables.compactMap { request.digests[$0] }.joined().utf8)
@@ -145,7 +146,7 @@ package final class HostUpgrade {
         guard !isKept || !files.isEmpty else { return }
         var sources: [ReleaseFile: String] = [:]
         for file in ReleaseFile.executables { sources[file] = file.path(in: installation.directory) }
-        // Where the release is installed already, only its running predecessors have the former files.
+        // If the new release is already installed, copy the previous executables from the processes that still run them.
         let own = try installation.survey().sidecars.first {
             $0.instance.directory.hasPrefix(paths.instancesDirectory + "/")
         }
@@ -175,7 +176,7 @@ package final class HostUpgrade {
         return path
     }
 
-    /// Completes the files that have come to all five executables, and returns their directory.
+    /// Completes the transferred files to a full set of five executables, and returns their directory.
     private func unpackNext() throws -> String {
         let directory: String = paths.nextReleaseDirectory
         let source = try ReleaseSource(files == [.package] ? nextPackage() : installation.directory, paths)
@@ -251,14 +252,15 @@ package final class HostUpgrade {
             throw CommandError("\(file.rawValue) did not stop", fix: "check process \(process)")
         }
         try start(daemon)
-        // New sidecars have to hear of their callees, and the next host's work needs this one's heartbeat.
+        // Wait for the daemon to reconnect, because new sidecars need to learn their callees, and the next host's upgrade needs
+        // this host's heartbeat.
         if isLinked { _ = try RunningNode(directories).isLinked(within: 30) }
         if daemon == .runner { try? DomainHosts.running(paths)?.waitUntilHeard() }
         say("\(file.rawValue) has restarted")
     }
 
     private func start(_ daemon: Controller.Daemon) throws {
-        // A node that an earlier release has started lies in the runner's control group.
+        // Use the unit only if it is the daemon's own, because a node that an earlier release started is in the runner's cgroup.
         if let name = units[daemon], (daemon == .runner) == (name == "mesh-runner.service") {
             if geteuid() != 0 { setenv("XDG_RUNTIME_DIR", "/run/user/\(geteuid())", 0) }
             let unit = ServiceUnit(name)

@@ -1,4 +1,4 @@
-// The directory of this host's executables, and the processes that run them, compared with a release.
+// Compares this host's installed executables, and the processes that run them, with a release.
 
 import AgentLogic
 import CLinuxShims
@@ -15,9 +15,9 @@ import Workloads
 struct Installation {
     let paths: MeshPaths
     let directory = ProgramSearch.ownDirectory
-    /// The digests that files and processes are to have.
+    /// The digests that the executables should have, on disk and in running processes.
     var wanted: [ReleaseFile: String]
-    /// Nil where the release is none, or a manager of 0.2.0 sends it.
+    /// The release's Debian package; nil if the release isn't a package, or if a 0.2.0 manager sent it.
     private let debianPackage: DebianPackage?
     let digests = FileDigests()
 
@@ -35,11 +35,11 @@ struct Installation {
 
     var isWritable: Bool { access(directory, W_OK) == 0 }
 
-    /// The files that have to come.
+    /// Returns the release files that must be transferred to this host.
     func neededFiles() throws(CommandError) -> [ReleaseFile] {
         let outdated = outdatedFiles
         let isPackaged: Bool = DebianPackage.owns(ReleaseFile.launcher.path(in: directory))
-        // The right executables may lie under dpkg's record of another version, or of a failed installation.
+        // The executables may be current while dpkg records another version or a failed installation.
         let isMisrecorded: Bool =
             isPackaged && geteuid() == 0 && debianPackage != nil && DebianPackage.installed != debianPackage
         guard !outdated.isEmpty || isMisrecorded else { return [] }
@@ -59,14 +59,15 @@ struct Installation {
 
     // MARK: Processes
 
-    /// The directory of a process's executable; nil where this user may not see it.
+    /// Returns the directory of a process's executable, or nil if this user may not see it.
     static func directory(of process: pid_t) -> String? {
         ProgramSearch.directory(ofLink: "/proc/\(process)/exe")
     }
 
     func isOutdated(_ process: pid_t, _ file: ReleaseFile) -> Bool {
         if let digest = digests.of("/proc/\(process)/exe") { return digest != wanted[file] }
-        // A node hides its executable from its own user.
+        // Fall back to comparing the process's start time with the file's, because a node's executable isn't readable even by its
+        // own user.
         var status = stat()
         guard stat(file.path(in: directory), &status) == 0, let age = Installation.age(of: process) else {
             return false
@@ -75,7 +76,7 @@ struct Installation {
         return outdatedFiles.contains(file) || now - age < status.st_ctim.milliseconds
     }
 
-    /// In milliseconds.
+    /// Returns the time since a process started, in milliseconds.
     private static func age(of process: pid_t) -> Int? {
         let status = (try? FileContent.read("/proc/\(process)/stat", atMost: 4_096)) ?? []
         let fields =
@@ -87,7 +88,7 @@ struct Installation {
         return now - ticks * 1_000 / sysconf(Int32(_SC_CLK_TCK))
     }
 
-    /// The node or the runner; nil where none of this installation runs that this user may restart.
+    /// Returns the process ID of the node or the runner, or nil unless it belongs to this installation and this user may restart it.
     func process(of file: ReleaseFile) -> pid_t? {
         guard file != .node || paths.domain == paths.state || geteuid() == 0,
             let process = Installation.listener(at: file == .node ? paths.topicsSocket : paths.runnerSocket)
@@ -102,7 +103,7 @@ struct Installation {
         return connection.peer
     }
 
-    /// False where the process doesn't end.
+    /// Sends SIGTERM, and waits up to 30 s. Returns false if the process doesn't exit.
     static func end(_ process: pid_t) -> Bool {
         let pidfd: Int32 = mesh_pidfd_open(process)
         defer { if pidfd >= 0 { close(pidfd) } }
@@ -110,7 +111,7 @@ struct Installation {
         return pidfd < 0 || Poll.wait(for: .input(pidfd), milliseconds: 30_000) == .ready
     }
 
-    /// The sidecars that run another release, and why some others stay as they are.
+    /// Finds the sidecars and daemons that run another release, and notes why some sidecars are skipped.
     func survey() throws -> Survey {
         var survey = Survey()
         let instances = try AdminClient.$timeout.withValue(RunningSidecar.timeout) {
@@ -155,17 +156,17 @@ struct Installation {
     }
 
     struct Survey {
-        /// In the order of their replacement.
+        /// The outdated sidecars, in the order in which they are replaced.
         var sidecars: [RunningSidecar] = []
         var needsNewNode = false
-        /// The runner's own workloads restart with it.
+        /// Whether the runner must be restarted, which also restarts its own workloads.
         var needsNewRunner = false
         var notes: [String] = []
 
         var isCurrent: Bool { sidecars.isEmpty && !needsNewNode && !needsNewRunner }
     }
 
-    // MARK: The plan
+    // MARK: Upgrade plan
 
     func plan(_ waitSeconds: Int) throws -> JSON {
         let files = try neededFiles()

@@ -23,9 +23,9 @@ package enum ReleaseFile: String, CaseIterable {
 
     func path(in directory: String) -> String { directory + "/" + rawValue }
 
-    /// Writes the file beside its final path, to which `commit` moves it.
+    /// Writes the file under a temporary name, from which `commit` moves it to its final path.
     ///
-    /// - Parameter next: gives its content in pieces, and an empty one at the end.
+    /// - Parameter next: returns the content in chunks, and an empty chunk at the end.
     func prepare(in directory: String, digest: String?, _ next: () throws -> [UInt8]) throws {
         let fresh = fresh(in: directory)
         unlink(fresh)
@@ -59,7 +59,7 @@ package enum ReleaseFile: String, CaseIterable {
         }
     }
 
-    /// No file takes its place before all are written, so a full disk changes nothing.
+    /// Copies files into `directory`. No file is replaced until all are written, so that a full disk changes nothing.
     static func copy(
         _ sources: [ReleaseFile: String], to directory: String, digests: [ReleaseFile: String] = [:]
     )
@@ -86,7 +86,7 @@ package enum ReleaseFile: String, CaseIterable {
     }
 }
 
-/// A file whose content stays at hand when another takes its name.
+/// An open file, whose content stays readable even if its path is replaced.
 package final class HeldFile {
     private let descriptor: Int32
     private let path: String
@@ -105,7 +105,7 @@ package final class HeldFile {
 
     deinit { close(descriptor) }
 
-    /// Reads the file in pieces from its beginning. An empty piece marks the end.
+    /// Returns a closure that reads the file in chunks from its beginning. An empty chunk marks the end.
     package func pieces() -> () throws -> [UInt8] {
         var offset: off_t = 0
         return { [self] in
@@ -128,7 +128,7 @@ package final class HeldFile {
 final class FileDigests {
     private var known: [[Int]: String] = [:]
 
-    /// Nil where it can't be read.
+    /// Returns a file's SHA-256 in hexadecimal digits, or nil if it can't be read.
     func of(_ path: String) -> String? {
         var status = stat()
         guard stat(path, &status) == 0 else { return nil }
@@ -178,7 +178,7 @@ package struct ReleaseSource {
         for file in ReleaseFile.executables { files[file] = try HeldFile(file.path(in: directory)) }
     }
 
-    /// The pieces of these files, one file after another.
+    /// Returns a closure that reads these files in chunks, one file after another. An empty chunk ends each file.
     package func pieces(of wanted: [ReleaseFile]) -> () throws -> [UInt8] {
         var readers = wanted.compactMap { files[$0]?.pieces() }[...]
         return {
@@ -191,7 +191,7 @@ package struct ReleaseSource {
 
 extension MeshPaths {
     var upgradeDirectory: String { state + "/upgrade" }
-    /// Files that have come, until they are installed.
+    /// The directory that holds the received release files until they are installed.
     var nextReleaseDirectory: String { upgradeDirectory + "/next" }
     var formerReleaseDirectory: String { upgradeDirectory + "/former" }
 }

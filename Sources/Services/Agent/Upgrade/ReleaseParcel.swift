@@ -1,11 +1,12 @@
-// A release as one file, for a machine that has no mesh yet: a Debian package, or the files that `make install` has written.
+// A release as a single file, for a machine that has no mesh yet: a Debian package, or an archive of the files that `make
+// install` wrote.
 
 import Glibc
 import HostSupport
 import SystemIO
 
 package struct ReleaseParcel {
-    /// The packages that an installation from the sources needs, as `Deploy/deb` has them.
+    /// The packages that an installation from source needs, as listed in `Deploy/deb`.
     static let dependencies =
         "libsodium23 libnl-route-3-200 libslirp0 curl uidmap skopeo umoci liblua5.1-0 lua-cjson"
 
@@ -17,8 +18,8 @@ package struct ReleaseParcel {
     private var packed: String?
 
     /// - Parameters:
-    ///   - package: nil for this installation.
-    ///   - scratch: a directory for the file.
+    ///   - package: the path of a Debian package; nil to use this host's installation.
+    ///   - scratch: a directory in which to create the file.
     package init(package: String?, scratch: String) throws(CommandError) {
         (self.scratch, packed) = (scratch, package)
         let own: String = ProgramSearch.ownDirectory + "/mesh"
@@ -30,7 +31,9 @@ package struct ReleaseParcel {
         prefix = debianPackage == nil && FileStatus(above + "/share/mesh/installed") != nil ? above : nil
     }
 
-    /// - Parameter facts: of the other machine.
+    /// Returns whether another machine already has this release.
+    ///
+    /// - Parameter facts: the properties collected from that machine.
     package func isInstalled(_ facts: [String: String]) -> Bool {
         guard let found = facts["digest"] else { return false }
         return found == digest || debianPackage.map { facts["package"] == "installed \($0.version)" } == true
@@ -63,7 +66,7 @@ package struct ReleaseParcel {
         }
     }
 
-    /// Packs this installation at the first call.
+    /// Returns the path of the release file. If no package was given, the first call packs this installation.
     package mutating func file() throws(CommandError) -> String {
         if let packed { return packed }
         let path: String = scratch + "/release"
@@ -82,7 +85,8 @@ package struct ReleaseParcel {
         return path
     }
 
-    /// A script for root, whose argument is the file. An earlier try may have ended inside dpkg.
+    /// The shell script that installs the release as root, given the file as its argument. It first repairs dpkg, which an
+    /// earlier attempt may have interrupted.
     package var installation: String {
         let apt = "apt-get -q -y -o DPkg::Lock::Timeout=600"
         let begin = "dpkg --configure -a || true; \(apt) update || true; "

@@ -1,5 +1,5 @@
-// Runs a release's executables once. Those for another processor, or that need other libraries, fail here before any workload
-// depends on them.
+// Smoke-tests a release by running its executables once. Executables for another architecture, or with missing libraries, fail
+// here before any workload depends on them.
 
 import Glibc
 import HostClient
@@ -9,17 +9,17 @@ import SystemIO
 import Workloads
 
 struct ReleaseTrial {
-    /// Holds the five executables.
+    /// The directory that contains the five executables.
     let directory: String
 
     private static let launch = ["--name", "mesh/upgrade-trial", "--join", "--", "true"]
 
-    /// Starts a workload beside the host's own, with its node and its policy.
+    /// Starts a test workload alongside the host's workloads, using the host's node and policy.
     func runOnHost() throws(CommandError) {
         try run([(.command, ["--version"]), (.launcher, Self.launch)], variables: [])
     }
 
-    /// Starts a node, a workload and a runner in directories of their own, which the host's workloads don't notice.
+    /// Starts a node, a workload and a runner in separate directories, isolated from the host's workloads.
     func runApart(from paths: MeshPaths) throws {
         let (runtime, state) = (paths.runtime + "/trial", paths.upgradeDirectory + "/trial")
         let own = MeshPaths(
@@ -45,7 +45,7 @@ struct ReleaseTrial {
     private func run(_ programs: [(ReleaseFile, [String])], variables: [String]) throws(CommandError) {
         let deadline: Int = MonotonicTime.awakeMilliseconds() + 60_000
         for (file, arguments) in programs {
-            // The shell keeps `env` from taking a path with = for a variable.
+            // Go through a shell, so that `env` doesn't mistake a path that contains `=` for a variable.
             let run: ToolRun = try ToolRun.run(
                 ["env"] + variables + ["sh", "-c", "exec \"$@\"", "sh", file.path(in: directory)] + arguments,
                 hasStalled: { MonotonicTime.awakeMilliseconds() > deadline })

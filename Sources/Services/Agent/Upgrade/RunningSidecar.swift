@@ -1,4 +1,4 @@
-// A sidecar, and its replacement by the executable that is installed now. Its launcher starts the next one.
+// A running sidecar, and the steps to replace it with the newly installed executable. Its launcher starts the new sidecar.
 
 import Glibc
 import HostClient
@@ -10,17 +10,18 @@ import Workloads
 struct RunningSidecar {
     let instance: Instance
     let process: pid_t
-    /// Other instances can serve its callers.
+    /// Whether other instances of the workload can serve this one's callers.
     let hasOthers: Bool
-    /// The answer to `GET /replace`; nil from an earlier release, which can only be killed.
+    /// The response to `GET /replace`; nil for a sidecar of an earlier release, which can only be killed.
     private let facts: JSON?
     private let launcher: pid_t
     /// The launcher's children, before the replacement.
     private let children: Set<pid_t>
 
-    /// The time for a strong replica to catch up, and for a former release to come back.
+    /// The time allowed for a replica of strongly consistent state to catch up, and for the previous release to start again after
+    /// a rollback.
     static let recoverySeconds = 60
-    /// The timeout for an answer, in milliseconds. A busy sidecar mustn't be taken for a silent one.
+    /// The timeout for a sidecar's response, in milliseconds. It is long so that a busy sidecar isn't mistaken for an unresponsive one.
     static let timeout = 15_000
 
     init(_ instance: Instance, process: pid_t, hasOthers: Bool) {
@@ -36,10 +37,10 @@ struct RunningSidecar {
     var leads: Bool { facts?["role"].text == "leader" }
     private var handsOver: Bool { facts?["hands_over"].bool == true }
 
-    /// Gateways are replaced after the workloads that they call, and leaders last.
+    /// The sort key for the order of replacement: gateways come after the workloads that they call, and state leaders last.
     var rank: Int { leads ? 2 : handsOver ? 1 : 0 }
 
-    /// Nil unless it is a success.
+    /// Sends a request to the sidecar. Returns nil unless the response has a success status.
     private static func ask(_ question: AdminQuery, of instance: Instance) -> AdminAnswer? {
         let answer = try? AdminClient.ask([(instance.socket, question)], timeout: timeout)[0].get()
         return answer?.isOK == true ? answer : nil
@@ -85,12 +86,14 @@ struct RunningSidecar {
         return parts.joined(separator: "; ")
     }
 
-    // MARK: The replacement
+    // MARK: Replacing the sidecar
 
-    /// - Returns: false where the workload has ended meanwhile.
+    /// Replaces the sidecar, and waits until the new one is ready.
+    ///
+    /// - Returns: false if the workload has exited meanwhile.
     func replace(waitSeconds: Int, readySeconds: Int) throws(CommandError) -> Bool {
         let wait = hasOthers ? waitSeconds : 0
-        // The sidecar's role and readiness may have changed while others were replaced.
+        // Query again, because the sidecar's role and readiness may have changed while other sidecars were replaced.
         let before = facts.flatMap { _ in RunningSidecar.get("/replace", of: instance) }
         let known = peers
         if facts == nil, wait > 0, post("/readiness", "unready") {
@@ -105,9 +108,10 @@ struct RunningSidecar {
             throw trouble("isn't ready after \(readySeconds) s")
         }
         if before?["withheld"].bool == true { _ = post("/readiness", "unready") }
-        // Only a caller with a session hears that its callee leaves, and waits for it. A peer may have ended, though.
+        // Wait for the previous sessions to be restored, because only a caller with a session learns that its callee is leaving,
+        // and waits for it. The wait is limited because a peer may have exited.
         _ = waitUntil(seconds: max(1, readySeconds / 3)) { hasEnded || peers.isSuperset(of: known) }
-        // The next replica may go only once this one counts again.
+        // Wait until this replica has caught up, because only then may the next replica be replaced.
         if instance.configuration?.consistency == .strong {
             let wasVoting = ["leader", "follower"].contains(before?["role"].text)
             let seconds = wasVoting ? RunningSidecar.recoverySeconds : readySeconds
@@ -118,7 +122,8 @@ struct RunningSidecar {
         return !hasEnded
     }
 
-    /// Once the former executable is back: a sidecar that hangs in its start has to end before that one can begin.
+    /// Brings the sidecar back after a rollback has restored the previous executable. A new sidecar that hangs at startup is
+    /// killed first, so that the previous one can start.
     func revive() -> Bool {
         guard !hasEnded, !isBack else { return true }
         for child in RunningSidecar.children(of: launcher).subtracting(children) { kill(child, SIGKILL) }
@@ -141,13 +146,13 @@ struct RunningSidecar {
         return status?["ready"].bool == true && status?["sidecar_pid"].integer != Int(process)
     }
 
-    /// The identities with which it has a session.
+    /// The identities with which the sidecar has a connected session.
     private var peers: Set<String> {
         let all = RunningSidecar.get("/status", of: instance)?["peers"].list ?? []
         return Set(all.filter { $0["state"].text == "connected" }.compactMap { $0["identity"].text })
     }
 
-    /// An earlier release doesn't tell.
+    /// Returns whether the sidecar's state replica has caught up. This is assumed for an earlier release, which doesn't report it.
     private func hasCaughtUp(asVoter: Bool) -> Bool {
         guard case .success(let answer) = AdminClient.ask(instance.socket, .get("/replace")) else {
             return false
@@ -163,7 +168,7 @@ struct RunningSidecar {
     }
 }
 
-/// False where the time has passed first.
+/// Polls until `isSo` returns true. Returns false on timeout.
 package func waitUntil(seconds: Int, _ isSo: () -> Bool) -> Bool {
     let deadline = MonotonicTime.awakeMilliseconds() + seconds * 1_000
     while !isSo() {

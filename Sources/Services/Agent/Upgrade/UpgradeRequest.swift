@@ -1,33 +1,33 @@
-// A step of an upgrade that one host is asked for, in the same form on this host and on others.
+// A request to one host to perform a step of an upgrade. The same type is used for this host and for others.
 
 import HostClient
 import HostSupport
 
 package struct UpgradeRequest: Equatable {
     package enum Step: String {
-        /// Says which files the host needs, and which disruption to expect.
+        /// Reports which files the host needs, and which disruption to expect.
         case plan
-        /// Takes `files`, whose pieces follow.
+        /// Receives `files`, whose chunks follow the request.
         case receive
         /// Starts `HostUpgrade`.
         case start
-        /// Sends its reports, from the one with the number `skip` on.
+        /// Streams the upgrade's progress reports, omitting the first `skip` of them.
         case follow
     }
 
     package static let secondsRange = 0...3_600
 
     package var step = Step.plan
-    /// Identifies one start of an upgrade.
+    /// The ID of this attempt of the upgrade.
     package var id = ""
-    /// SHA-256, for each executable and perhaps the package.
+    /// The SHA-256 of each executable, and of the package if there is one.
     package var digests: [ReleaseFile: String]
-    /// Lets a host judge the package before it has come.
+    /// The package's metadata, which lets a host check the package before it is transferred.
     package var debianPackage: DebianPackage?
     package var waitSeconds: Int
     package var readySeconds: Int
     package var files: [ReleaseFile] = []
-    /// Leaders of strong states are replaced, too.
+    /// Whether sidecars that lead a strongly consistent state are replaced too.
     package var takesLeaders = false
     package var skip = 0
 

@@ -1,7 +1,7 @@
-// Answers the steps of an upgrade on this host.
+// Handles the requests of an upgrade on this host.
 //
-// The work itself is done by a process in a session of its own, since an upgrade ends the connection that has asked for it.
-// That process holds a lock, and appends its reports to a file, from which a later connection goes on.
+// The work is done by a process in its own session, because an upgrade closes the connection that requested it. That process
+// holds a lock and appends its reports to a file, from which a later connection resumes reading.
 
 import Glibc
 import HostClient
@@ -43,7 +43,7 @@ package struct UpgradeService {
     private func lock() throws(CommandError) -> Int32 {
         try KeyFiles.makeDirectory(paths.runtime)
         let lock = try create(lockFile)
-        // The previous upgrade may have reported its end a moment ago.
+        // Retry briefly, because the previous upgrade may have only just reported its end and still hold the lock.
         for _ in 0..<200 {
             if flock(lock, LOCK_EX | LOCK_NB) == 0 { return lock }
             usleep(10_000)
@@ -88,7 +88,7 @@ package struct UpgradeService {
         return lock >= 0 && flock(lock, LOCK_SH | LOCK_NB) != 0
     }
 
-    /// Until the last report. `null` says that the work goes on.
+    /// Streams the upgrade's reports until the final one. `null` is sent as a keep-alive while the work continues.
     private func follow(_ request: UpgradeRequest, _ send: (JSON) throws -> Void) throws {
         var sent = request.skip
         var sentAt = MonotonicTime.awakeMilliseconds()
@@ -114,7 +114,8 @@ package struct UpgradeService {
 }
 
 extension QueryServer {
-    /// New executables can do anything in this host's name, so the caller's key has to cover every name.
+    /// Serves an upgrade request. The caller's key must cover all workloads, because new executables can do anything in this
+    /// host's name.
     func upgrade(_ query: HostQuery) throws {
         guard link.peer.operates.contains(.everything) else { throw refusal(of: "*/*") }
         try UpgradeService(paths: paths).answer(
