@@ -1,4 +1,4 @@
-// A published UDP port that leads to a callee: each client is an association, as a socket of the own program would be.
+// Forwards a published UDP port to another workload. Each client becomes a UDP association, like a socket of the local program.
 
 import CLinuxShims
 import Glibc
@@ -10,16 +10,16 @@ import SidecarProtocol
 import Transport
 import Workloads
 
-/// Belongs to the event loop.
+/// Handles the datagrams of one published UDP port. Must be used only on the event loop.
 final class PublishedDatagrams: SocketHandler {
     private let socket: Int32
     private var line: Publication
     private unowned let driver: Driver
-    /// For each client with an association: where answers go, and from which address of the host.
+    /// The client and local address to use for replies, for each client that has an association.
     private var ends: [Endpoint: mesh_datagram_ends] = [:]
     /// The addresses of the datagram that is being handled.
     private var current = mesh_datagram_ends()
-    /// Clients that were refused since the last rules; one record each.
+    /// The clients that were refused since the rules last changed, so that each is recorded only once.
     private var refused: Set<IPAddress> = []
 
     private(set) lazy var listener = DatagramListener(Endpoint(IPAddress(v4: 0), line.port.port), owner: self)
@@ -70,19 +70,19 @@ extension PublishedDatagrams: DatagramOwner {
 
     func associationBegan(_ association: OutboundAssociation, source: Endpoint, destination: Endpoint) {
         ends[source] = current
-        // The closure keeps this object for as long as the association needs it.
+        // The closure retains this object for the lifetime of the association.
         driver.ports.addClient(association.handle, of: line) { self.ends[source] = nil }
         driver.feed(.clientCame(association.handle, source, by: line))
     }
 
     func flowEnded(_ flow: any WorkloadFlow, _ reason: CloseReason) { driver.router.flowEnded(flow, reason) }
 
-    /// The host has no socket for answers from other ports of the callee.
+    /// Returns nil, because the host has no socket for replies that come from other ports of the callee.
     func listener(forGuestsAt endpoint: Endpoint) -> DatagramListener? { nil }
 
     func removeListener(_ listener: DatagramListener) {}
 
-    /// A published port is served for as long as its socket is open.
+    /// Does nothing, because a published port is always served while its socket is open.
     func holdUnserved(_ bytes: ByteBuffer, from source: Endpoint, to destination: Endpoint) {}
 
     func sendPortUnreachable(source: Endpoint, destination: Endpoint) {}

@@ -58,14 +58,15 @@ final class BalancedConnections {
 
     func contains(_ id: FlowHandle) -> Bool { streams[id] != nil }
 
-    /// The core keeps a connection until the process releases it, because its last request may need an upstream after its socket has ended.
+    /// Tells the core that a connection has ended, once the HTTP process releases it. The core retains it until then, because its
+    /// last request may need an upstream after its socket has closed.
     func release(_ stream: StreamID) {
         if let id = handles.removeValue(forKey: stream) { driver.feed(.flowEnded(id, .finished)) }
     }
 
     func releaseAll() { handles.keys.sorted().forEach(release) }
 
-    /// Detaches a connection's socket. Returns false for any other flow.
+    /// Detaches a load-balanced connection from the HTTP process. Returns false if `id` isn't such a connection.
     @discardableResult func detach(_ id: FlowHandle, _ reason: CloseReason) -> Bool {
         guard let stream = streams.removeValue(forKey: id) else { return false }
         stream.link.reset(stream.id, reason)
@@ -74,7 +75,8 @@ final class BalancedConnections {
 }
 
 extension Driver {
-    /// Earlier launchers can't start the HTTP process, and `--beside` and `mesh forward` may lack the namespaces that confine it.
+    /// Reports the HTTP load balancer's state to the core, if balancing is possible. Earlier launchers can't start the HTTP
+    /// process, and `--beside` and `mesh forward` may lack the namespaces that sandbox it.
     func setBalancer(_ state: SidecarCore.BalancerState) {
         guard launcher.protocolLevel >= LaunchProtocolLevel.balancing, !isGateway || workload == .gateway
         else { return }

@@ -1,6 +1,7 @@
 // A flow whose local end is the HTTP process instead of a socket.
 //
-// Each side gets credit only when the other has room. As in `FlowSocket`, a reset follows the bytes that were sent before it.
+// Each side gets flow-control credit only when the other has room. As in `FlowSocket`, a reset is delivered after the data that
+// preceded it.
 
 import Identity
 import NIOCore
@@ -43,15 +44,15 @@ final class BridgedFlow: ConnectionFlow {
     private let process: HTTPLink
     private unowned let owner: any FlowOwner
     private let events: SocketEvents
-    /// Nil while the flow waits for its callee, and after its end.
+    /// The link to the peer. Nil while the flow waits for its callee, and after the flow has ended.
     private var link: (any StreamLink)?
     private var stream = StreamID(number: 0)
     private var isLinkReady: Bool = false
     private var isProcessReady: Bool = true
-    /// The process's bytes that the link hasn't taken yet.
+    /// The data from the HTTP process that hasn't been written to the peer link yet.
     private var output = CircularBuffer<ByteBuffer>(initialCapacity: 2)
     private var sentByteCount: Int = 0
-    /// The peer's bytes for which it has no credit yet.
+    /// The number of bytes received from the peer for which flow-control credit hasn't been returned yet.
     private var owedCredit: Int = 0
     private var hasProcessEnded: Bool = false
     private var hasSentEnd: Bool = false
@@ -79,7 +80,7 @@ final class BridgedFlow: ConnectionFlow {
         becameSendable()
     }
 
-    // MARK: To the peer
+    // MARK: Sending to the peer
 
     func becameSendable() {
         isLinkReady = true
@@ -101,7 +102,7 @@ final class BridgedFlow: ConnectionFlow {
     private func resetWhenDelivered() {
         guard !isOver else { return }
         let (left, now): (Int, MonotonicTime) = (undeliveredByteCount, .current())
-        // The core limits the wait for a callee.
+        // Without a link, keep waiting regardless of the deadline, because the core limits the wait for a callee.
         if left > 0, link == nil || resetDeadline?.check(left, at: now) == nil,
             let pause = resetDeadline?.pause(at: now)
         {
@@ -126,7 +127,7 @@ final class BridgedFlow: ConnectionFlow {
         return true
     }
 
-    // MARK: From the peer
+    // MARK: Receiving from the peer
 
     func receive(_ bytes: ByteBuffer) {
         owedCredit += bytes.readableBytes
@@ -149,7 +150,7 @@ final class BridgedFlow: ConnectionFlow {
 
     func receiveReset(_ reason: CloseReason) { end(reason) }
 
-    // MARK: The end
+    // MARK: Closing
 
     func cut(_ reason: CloseReason) {
         isOver = true

@@ -5,19 +5,19 @@ import Transport
 
 protocol HTTPChannelDelegate: AnyObject {
     func receive(_ frame: HTTPFrame) throws
-    /// All frames of one read have been received.
+    /// Called after all frames from one read have been passed to `receive`.
     func receiveComplete()
-    /// Called once, if the other end is gone or `receive` has thrown.
+    /// Called once, when the other end has closed or `receive` has thrown.
     func channelEnded()
 }
 
 /// Either end of the socket between the sidecar and its HTTP process.
 ///
-/// The frames of one turn of the event loop leave in one write, so under load a request costs no system call of its own here.
+/// The frames of one event loop iteration are sent in one write, so under load a request needs no system call of its own here.
 final class HTTPChannel: HTTPFrameSink, SocketHandler, TurnHandler {
     private let events: SocketEvents
     private unowned let delegate: any HTTPChannelDelegate
-    /// -1 once it is closed.
+    /// The channel's socket, or -1 once it is closed.
     private var socket: Int32
     private var input = ByteBuffer()
     private var output = ByteBuffer()
@@ -52,7 +52,7 @@ final class HTTPChannel: HTTPFrameSink, SocketHandler, TurnHandler {
 
     private func flush() {
         guard socket >= 0 else { return }
-        // The next read detects a failure.
+        // Send errors are ignored, because the next read detects them.
         output.readWithUnsafeReadableBytes { [socket] in
             max(0, Glibc.send(socket, $0.baseAddress, $0.count, SocketEvents.sendFlags(isLast: false)))
         }
@@ -86,7 +86,7 @@ final class HTTPChannel: HTTPFrameSink, SocketHandler, TurnHandler {
         delegate.channelEnded()
     }
 
-    /// Gives unused buffers back.
+    /// Releases unused buffer memory.
     func trim() {
         input.compact()
         output.compact()

@@ -2,18 +2,19 @@ import NIOCore
 import Primitives
 import SidecarProtocol
 
-/// A frame between the sidecar and its HTTP process: a kind, a stream, a number, and for some kinds that many bytes.
+/// A frame between the sidecar and its HTTP process. It consists of a kind, a stream ID, a number and, for some kinds, that many bytes.
 ///
-/// A stream stands for a connection. It is over after a reset, or an end in both directions. The sidecar's streams are odd.
+/// Each stream represents one connection. It closes after a reset, or after an end frame in both directions. Streams opened by
+/// the sidecar have odd IDs.
 enum HTTPFrame {
-    /// An `HTTPCommand` or an `HTTPReport`.
+    /// An encoded `HTTPCommand` or `HTTPReport`.
     case message([UInt8])
-    /// The bytes are valid only during the call that gets the frame.
+    /// Stream data. The buffer is valid only during the call that receives the frame.
     case data(UInt32, UnsafeRawBufferPointer)
-    /// The receiver has passed on this many bytes of the stream.
+    /// Flow-control credit: the receiver has forwarded this many bytes of the stream.
     case credit(UInt32, Int)
     case end(UInt32)
-    /// The earlier bytes are dropped, unless the reason `allowsDelivery`.
+    /// Resets the stream. Buffered data is dropped, unless the reason's `allowsDelivery` is true.
     case reset(UInt32, CloseReason)
 
     struct Malformed: Error {}
@@ -21,7 +22,7 @@ enum HTTPFrame {
     private static let headerBytes: Int = 9
 
     func write(to output: inout ByteBuffer) {
-        // The header and the bytes share one access to the buffer, because each access has a noticeable cost.
+        // Write the header and payload in a single buffer access, because each access has a noticeable cost.
         func append(_ kind: UInt8, _ stream: UInt32, _ number: Int, _ bytes: UnsafeRawBufferPointer? = nil) {
             let size: Int = Self.headerBytes + (bytes?.count ?? 0)
             output.writeWithUnsafeMutableBytes(minimumWritableBytes: size) { room in
@@ -43,7 +44,7 @@ enum HTTPFrame {
         }
     }
 
-    /// Consumes the next frame; nil if it is incomplete.
+    /// Consumes and returns the next frame, or returns nil if it is incomplete.
     static func read(from input: inout UnsafeRawBufferPointer) throws(Malformed) -> HTTPFrame? {
         guard input.count >= headerBytes else { return nil }
         let kind: UInt8 = input[0]
@@ -71,7 +72,7 @@ protocol HTTPFrameSink: AnyObject {
 }
 
 extension ByteBuffer {
-    /// Reclaims the bytes that were read. An empty buffer keeps little memory, because most connections are idle.
+    /// Discards the bytes that have been read. An empty buffer also releases excess capacity, because most connections are idle.
     mutating func compact(keeping capacityMaximum: Int = 4_096) {
         if readableBytes > 0 {
             if readerIndex > readableBytes { discardReadBytes() }
@@ -84,8 +85,8 @@ extension ByteBuffer {
 }
 
 extension Limits {
-    /// The bytes of a stream that may be sent without credit.
+    /// The flow-control window of a stream between the sidecar and its HTTP process.
     static let httpWindowBytes: Int = 256 << 10
-    /// A grant with the rules of several policies is the largest frame.
+    /// The maximum size of an `HTTPFrame`. The largest frames carry a caller's request rules from several policies.
     static let httpFrameBytesMaximum: Int = 64 << 20
 }

@@ -9,7 +9,7 @@ final class HTTPLink: StreamLink {
     private final class Stream {
         let end: any StreamEnd
         var window: Int = Limits.httpWindowBytes
-        /// The consumed bytes for which the process has no credit yet.
+        /// The number of consumed bytes for which credit hasn't been returned to the HTTP process yet.
         var consumed: Int = 0
         var hasSentEnd: Bool = false
         var hasReceivedEnd: Bool = false
@@ -19,7 +19,7 @@ final class HTTPLink: StreamLink {
 
     private let channel: any HTTPFrameSink
     private var streams: [HTTPStreamKey: Stream] = [:]
-    /// The stream of the latest data frames. They are passed on together, before another stream's frame needs a buffer.
+    /// The stream of the most recent data frames. Its frames are flushed together, before another stream's frame needs a buffer.
     private var receiver: (id: UInt32, end: any StreamEnd)?
     private var lastStream: UInt32 = .max
 
@@ -34,7 +34,7 @@ final class HTTPLink: StreamLink {
 
     func has(_ id: StreamID) -> Bool { streams[HTTPStreamKey(id.number)] != nil }
 
-    // MARK: To the process
+    // MARK: Sending to the HTTP process
 
     func write(_ bytes: ByteBuffer, on id: StreamID) -> Bool {
         guard let stream = streams[HTTPStreamKey(id.number)] else { return false }
@@ -64,14 +64,14 @@ final class HTTPLink: StreamLink {
         stream.consumed = 0
     }
 
-    // The channel delivers all frames in order, and carries only connections.
+    // These `StreamLink` requirements are trivial, because the channel delivers all frames in order and carries no datagrams.
     var finishesStreams: Bool { true }
     func isAccepted(_ id: StreamID) -> Bool { true }
     func queuedByteCount(on id: StreamID) -> Int { 0 }
     func writeDatagram(_ bytes: ByteBuffer, on id: StreamID, port: UInt16?) {}
     func send(_ frame: ControlFrame) {}
 
-    // MARK: From the process
+    // MARK: Receiving from the HTTP process
 
     func receive(_ frame: HTTPFrame) {
         switch frame {

@@ -7,53 +7,54 @@ import Workloads
 
 enum HTTPConnectionID: Hashable, Sendable {
     case flow(UInt64)
-    /// A connection of the port proxy.
+    /// An outside client's connection to a published port, accepted by the port proxy.
     case published(UInt64)
 }
 
 struct HTTPOrigin: Equatable {
     let id: HTTPConnectionID
-    /// The number of the caller's grant.
+    /// The number of the `RequestGrant` that holds the caller's request rules.
     let grant: Int
     let source: Endpoint
 }
 
-/// From the sidecar to the process.
+/// A command from the sidecar to its HTTP process.
 enum HTTPCommand: Equatable {
-    /// Sets or replaces the grant with this number.
+    /// Sets or replaces the grant (a caller's request rules) with this number.
     case grant(Int, RequestGrant)
-    /// Starts a connection to the program's HTTP port, with its two streams.
+    /// Starts inspecting a connection to the program's HTTP port, given the streams to the caller and the program.
     case inspect(HTTPOrigin, caller: UInt32, program: UInt32)
-    /// Sets, replaces or removes the route with this number.
+    /// Sets, replaces or removes the load-balancing route with this number.
     case route(Int, RequestRoute?)
-    /// Starts a connection to a callee's HTTP port, with its stream.
+    /// Starts load-balancing the connection on this stream to a callee's HTTP port.
     case balance(UInt32, route: Int)
-    /// Names the instance that an upstream has reached.
+    /// Reports which callee instance an upstream stream has connected to.
     case opened(UInt32, LinkID)
-    /// Requests all pending counts, followed by `synced`.
+    /// Requests all pending counters, followed by a `synced` report.
     case sync(measuresBacklog: Bool)
 }
 
-/// From the process to the sidecar, which doesn't trust it.
+/// A report from the HTTP process to the sidecar, which treats it as untrusted input.
 enum HTTPReport: Equatable {
     case started(version: UInt64, process: Int32)
     case failed(String)
     case counted(grant: Int, rule: String, RequestCounts)
     case refused(HTTPOrigin, request: String, RequestRefusal, isEnforced: Bool)
-    /// A response has lost its rule, so the sidecar drops the bytes that it still holds.
+    /// A response is no longer authorized, so the sidecar must drop any of its data that is still buffered.
     case revoked(HTTPConnectionID)
     case synced(backlog: UInt32)
-    /// Starts an upstream of a balanced connection, with its stream.
+    /// Requests a new upstream, on the given stream, for a load-balanced connection.
     case open(UInt32, connection: UInt32, preferred: LinkID?)
-    /// A balanced connection needs no more upstreams.
+    /// A load-balanced connection needs no more upstreams.
     case released(UInt32)
     case summary(RequestSummary, route: Int)
-    /// The number of retries since the last such report.
+    /// The number of retries since the previous `retried` report.
     case retried(UInt64)
-    /// A request has waited too long in this process. At the caller, the connection's stream is given.
+    /// A request has timed out while queued in the HTTP process. `connection` is set on the caller's side.
     case expired(connection: UInt32?, request: String, reason: String)
 
-    /// Raised with any change of these messages. After an upgrade, a restarted process may be newer than its sidecar.
+    /// The protocol version, which must be incremented whenever these messages change. After an upgrade, a restarted HTTP process
+    /// may be newer than its sidecar.
     static let version: UInt64 = 3
 }
 

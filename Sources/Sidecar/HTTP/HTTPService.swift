@@ -1,12 +1,12 @@
-// The sidecar's side of its HTTP process. It exists only if `serves` has an HTTP port, or the program has called one.
+// The sidecar's interface to its HTTP process. It exists only if the workload serves an HTTP port or has called one.
 //
 // Theory of operation
 //
 //       as callee:   flow ◀──▶ mesh-sidecar http ◀──▶ socket to the program                 (`InspectedPorts`)
 //       as caller:   the program's socket ◀──▶ mesh-sidecar http ◀──▶ flows to instances    (`BalancedConnections`)
 //
-//   The sidecar keeps all sockets, and passes their bytes to the process as streams of one channel. Permits, cuts and records
-//   therefore work as for any flow.
+//   The sidecar owns all sockets, and passes their data to the process as streams on one channel. So authorization, revocation
+//   and flow records work as for any other flow.
 
 import Glibc
 import Identity
@@ -19,12 +19,12 @@ import Transport
 import Workloads
 
 final class HTTPService: HTTPChannelDelegate {
-    /// Nil if `serves` has no HTTP port.
+    /// The inspection of the workload's own HTTP ports, or nil if it serves none.
     private(set) var ports: InspectedPorts?
     private(set) lazy var balanced = BalancedConnections(driver, self)
-    /// Nil between two processes.
+    /// The streams to the HTTP process, or nil while no process is running.
     private(set) var link: HTTPLink?
-    /// Nil until the current process has confined itself.
+    /// The PID of the HTTP process, or nil until it has entered its sandbox.
     private(set) var processID: pid_t?
     private(set) var restarts: Int = 0
     private(set) var retries: UInt64 = 0
@@ -32,14 +32,14 @@ final class HTTPService: HTTPChannelDelegate {
 
     private let driver: Driver
     private var channel: HTTPChannel?
-    /// The pending `sync` calls, by their position on the channel.
+    /// The completion handlers of pending `sync` calls, keyed by sequence number.
     private var waiting: [Int: (Int?) -> Void] = [:]
     private var syncsSent: Int = 0
     private var syncsAnswered: Int = 0
     private var failure: String?
     private var startedAt: MonotonicTime = .current()
 
-    /// Outbound connections wait this long for the process, and then continue without it.
+    /// How long outbound connections wait for the HTTP process to start before they proceed without it.
     private static let startTimeout: MonotonicTime.Duration = .seconds(3)
 
     init(_ driver: Driver) {
@@ -47,9 +47,9 @@ final class HTTPService: HTTPChannelDelegate {
         if !driver.core.configuration.httpPorts.isEmpty { ports = InspectedPorts(driver, self) }
     }
 
-    // MARK: The process
+    // MARK: Process lifecycle
 
-    /// Does nothing while a process runs.
+    /// Asks the launcher to start the HTTP process, unless it is already running.
     func start() {
         guard channel == nil else { return }
         startedAt = .current()
@@ -114,7 +114,7 @@ final class HTTPService: HTTPChannelDelegate {
             let problem: String = "the installed mesh-sidecar is a different release from the running sidecar"
             failure = problem
             guard ports != nil else { throw HTTPFrame.Malformed() }
-            // The launcher replaces this sidecar with the installed one.
+            // Exit, so that the launcher replaces this sidecar with the installed release.
             driver.fail(problem)
             exit(1)
         case .failed(let reason): failure = reason
@@ -138,7 +138,7 @@ final class HTTPService: HTTPChannelDelegate {
         }
     }
 
-    // MARK: Waiting for the process
+    // MARK: Synchronizing with the HTTP process
 
     /// Calls `completion` once the process has handled all earlier frames and reported its counts. The argument is the number of
     /// the program's bytes that the process still holds, if measured; nil if the process doesn't respond in time.

@@ -6,16 +6,17 @@ import SystemIO
 import Transport
 import Workloads
 
-/// Routes each connection to the program's HTTP ports through the HTTP process, and keeps that process's grants current.
+/// Routes each connection to the program's HTTP ports through the HTTP process, and keeps that process's grants (per-caller
+/// request rules) up to date.
 final class InspectedPorts {
-    /// Nil until the workload's network exists.
+    /// The source of loopback socket pairs, or nil until the workload's network exists.
     private(set) var pairs: LoopbackPairs?
     private(set) var metrics = RequestMetrics()
     let sockets: InspectedSockets
 
     private let driver: Driver
     private unowned let service: HTTPService
-    /// The grants that the current process has, by their numbers.
+    /// The grants that have been sent to the current HTTP process, indexed by grant number.
     private var grants: [(subject: RequestSubject, grant: RequestGrant)] = []
     private var numbers: [RequestSubject: Int] = [:]
     private var grantsEpoch: DecisionEpoch?
@@ -37,7 +38,8 @@ final class InspectedPorts {
 
     // MARK: Connections
 
-    /// Takes a flow's connection to the program, and returns the flow's local end; nil if the flow must be refused.
+    /// Routes a flow's socket to the program through the HTTP process. Returns the flow's local end, or nil if the flow must be
+    /// refused.
     func bridge(_ program: Int32, of flow: FlowHandle) -> BridgedFlow? {
         inspect(program, of: flow).map {
             BridgedFlow(
@@ -45,7 +47,7 @@ final class InspectedPorts {
         }
     }
 
-    /// Like `bridge`, for a lent connection, which can only be spliced onto a socket.
+    /// Like `bridge`, but returns a socket, for a connection passed by the caller's sidecar, which can be spliced only to a socket.
     func socket(inPlaceOf program: Int32, of flow: FlowHandle) -> Int32? {
         guard let pair = pairs?.make() else { return refuse([program]) }
         guard let (link, caller) = inspect(program, of: flow) else {
@@ -76,7 +78,8 @@ final class InspectedPorts {
             program, .flow(flow.number), origin.subject, from: origin.source)
     }
 
-    /// Returns the stream for the caller's bytes. Resets the socket and returns nil if the process is down.
+    /// Registers a connection with the HTTP process, and returns the stream for the caller's data. Resets the socket and returns
+    /// nil if the process is down.
     private func inspect(
         _ program: Int32, _ id: HTTPConnectionID, _ subject: RequestSubject, from source: Endpoint
     )
@@ -112,7 +115,8 @@ final class InspectedPorts {
         driver.core.grant(for: subject, at: .current())
     }
 
-    /// Sends the grants that a new decision epoch has changed. The channel's order makes them apply to all later bytes.
+    /// Sends the HTTP process any grants that have changed since the last decision epoch. The channel is ordered, so they apply
+    /// to all later data.
     func updateGrants() {
         guard grantsEpoch != driver.core.decisionEpoch else { return }
         grantsEpoch = driver.core.decisionEpoch

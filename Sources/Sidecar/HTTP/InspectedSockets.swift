@@ -2,7 +2,8 @@ import Identity
 import SidecarProtocol
 import Transport
 
-/// Owns the sockets of inspected connections: the one to the program, and a loopback pair's end if the caller arrives as a socket.
+/// Owns the sockets of HTTP connections under inspection: the socket to the program and, if the caller's side is a socket, one
+/// end of a loopback pair.
 final class InspectedSockets: FlowOwner {
     private struct Entry {
         let socket: FlowSocket
@@ -18,7 +19,7 @@ final class InspectedSockets: FlowOwner {
 
     init(events: SocketEvents) { self.events = events }
 
-    /// The program's bytes that the HTTP process doesn't have yet.
+    /// The number of bytes from the program that haven't reached the HTTP process yet.
     var undeliveredByteCount: Int {
         connections.values.joined().reduce(0) { $0 + ($1.isProgram ? $1.socket.undeliveredByteCount : 0) }
     }

@@ -5,9 +5,9 @@ import SystemIO
 import Transport
 import Workloads
 
-/// Makes pairs of connected TCP sockets, on the loopback of one of the workload's namespaces.
+/// Creates pairs of connected TCP sockets on the loopback interface of one of the workload's network namespaces.
 ///
-/// A unix socket pair would be cheaper, but has no reset: a response that is cut short would end like a complete one.
+/// A Unix socket pair would be cheaper, but can't be reset, so a truncated response would look complete.
 ///
 /// `@unchecked Sendable`: the listener is used only under `lock`.
 final class LoopbackPairs: @unchecked Sendable {
@@ -17,7 +17,7 @@ final class LoopbackPairs: @unchecked Sendable {
     private let listener: Int32
     private let lock = ThreadLock()
 
-    /// Small buffers limit how much of a response is beyond the reach of a rule change.
+    /// The socket buffer size. It is small to limit how much buffered response data a rule change can no longer stop.
     private static let bufferBytes: Int32 = 128 << 10
 
     init(sockets: NamespaceThread, kind: SocketKind) throws(SystemError) {
@@ -25,7 +25,8 @@ final class LoopbackPairs: @unchecked Sendable {
         self.kind = kind
         let listener: Int32 = try sockets.take(kind)
         self.listener = listener
-        // Accepted sockets inherit the options. On `slirp` the program is in this namespace, and must not share the port.
+        // Accepted sockets inherit these options. SO_REUSEPORT is off because with `slirp` the program shares this namespace, and
+        // must not bind the port.
         Self.prepare(listener)
         Socket.set(.general(SO_REUSEPORT), to: 0, on: listener)
         guard Socket.bind(listener, to: Endpoint(IPAddress(v4: 0x7F00_0050), 0)) == 0,
@@ -45,7 +46,7 @@ final class LoopbackPairs: @unchecked Sendable {
         Socket.set(.general(SO_RCVBUF), to: bufferBytes, on: socket)
     }
 
-    /// Both sockets are non-blocking and reset on close. Returns nil if descriptors or ports are exhausted.
+    /// Returns a new pair of non-blocking sockets that reset on close, or nil if descriptors or ports are exhausted.
     func make() -> (caller: Int32, inspected: Int32)? {
         guard let socket = try? sockets.take(kind) else { return nil }
         Self.prepare(socket)

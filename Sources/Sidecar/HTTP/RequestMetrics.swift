@@ -26,7 +26,7 @@ struct RequestCounts: Equatable {
         10_000_000, 60_000_000, .max,
     ]
 
-    /// Indexed by `RequestOutcome`.
+    /// The request count for each outcome, indexed by `RequestOutcome`.
     var outcomes: [UInt64] = RequestOutcome.allCases.map { _ in 0 }
     var buckets: [UInt64] = bounds.map { _ in 0 }
     var microseconds: UInt64 = 0
@@ -47,7 +47,7 @@ struct RequestCounts: Equatable {
     }
 }
 
-/// The sidecar's totals, which outlast a restart of the HTTP process.
+/// The sidecar's request totals, which survive a restart of the HTTP process.
 struct RequestMetrics {
     private struct Key: Hashable {
         let peer: String

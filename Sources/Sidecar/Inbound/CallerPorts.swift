@@ -1,8 +1,9 @@
-// The ports of callers from which datagrams are being delivered.
+// Tracks the inbound UDP associations by the caller's source address and port.
 //
-// A caller may send from a port on which it listens, too, or from one port to several of the workload's. The workload has to
-// see that very port each time. So sockets in M share it, and all but one are connected to a port of the workload: the
-// kernel gives each its answers, and the remaining one everything else. On `slirp` this table does the same for frames.
+// A caller may send from a port on which it also listens, or from one port to several of the workload's, and the workload must
+// see that same source port each time. So the delivery sockets in the mesh-side namespace share the port, and all but one are
+// connected to a workload port: the kernel gives each its own replies, and the unconnected one everything else. With `slirp`,
+// this table does the same for frames.
 
 import Identity
 import Primitives
@@ -11,17 +12,19 @@ final class CallerPorts {
     private var bySource: [Endpoint: [InboundAssociation]] = [:]
     private let hasListener: (Endpoint) -> Bool
 
-    /// - Parameter hasListener: whether a socket takes the workload's own calls to that endpoint.
+    /// Creates an empty table. `hasListener` returns whether a socket is listening for the workload's outgoing datagrams to an
+    /// endpoint.
     init(hasListener: @escaping (Endpoint) -> Bool) { self.hasListener = hasListener }
 
     func associations(from source: Endpoint) -> [InboundAssociation] { bySource[source] ?? [] }
 
-    /// Whether another instance of the caller has the same two ends. Answers couldn't be told apart then.
+    /// Returns whether an association with the same endpoints exists, from another instance of the caller. Their replies would be
+    /// indistinguishable.
     func isTaken(from source: Endpoint, to destination: Endpoint) -> Bool {
         associations(from: source).contains { $0.destination == destination }
     }
 
-    /// - Returns: whether it shares the port.
+    /// Registers an association, and returns whether another socket already uses the same source port.
     @discardableResult
     func add(_ association: InboundAssociation, from source: Endpoint) -> Bool {
         let isShared = bySource[source] != nil || hasListener(source)
@@ -34,9 +37,9 @@ final class CallerPorts {
         bySource[source] = rest.isEmpty ? nil : rest
     }
 
-    /// The association that a frame of the workload answers.
+    /// Returns the association to which a datagram from the workload's TAP device is a reply.
     ///
-    /// - Parameter orAnyPort: the answer may come from another port than was asked.
+    /// - Parameter orAnyPort: whether to accept a reply from a different port than the one that was addressed.
     func framed(from source: Endpoint, to destination: Endpoint, orAnyPort: Bool) -> InboundAssociation? {
         let all = associations(from: source)
         return all.first { $0.destination == destination } ?? (orAnyPort ? all.last : nil)

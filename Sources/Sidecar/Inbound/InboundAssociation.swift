@@ -8,18 +8,18 @@ import SidecarProtocol
 import SystemIO
 import Transport
 
-/// Datagrams of one peer's port to a port of the workload, on a socket bound to the peer's address.
+/// Delivers the datagrams from one port of a peer to a port of the workload, using a socket bound to the peer's address.
 ///
-/// The workload may answer from another port than was asked, and hear the peer there from then on, as TFTP
-/// does (RFC 1350 §4). A `DeliverySocket` allows that.
+/// The workload may reply from a different port and continue the exchange there, as TFTP does (RFC 1350 §4). `DeliverySocket`
+/// supports that.
 ///
-/// Whether anything listens is known only from the answer to a datagram. One that is refused through M
-/// before anything came back goes to 127.0.0.1 inside W, where the workload may listen instead; one that
-/// is refused there too, and by IPv6, or later, ends the association, and the peer's workload hears of it.
+/// Only the response to a datagram shows whether anything is listening. If a datagram to the workload's own address is refused
+/// before any reply has arrived, it is resent to 127.0.0.1 in the workload's namespace, and then over IPv6. If all routes refuse
+/// it, or a refusal comes later, the association is closed and the peer's workload is notified.
 final class InboundAssociation: SocketHandler, Association {
     let handle: FlowHandle
     private var routes: ArraySlice<WorkloadRoute>
-    /// Makes the fallback routes; nil once they are in `routes`.
+    /// Returns the fallback routes. Nil once they have been moved into `routes`.
     private var restOfRoutes: (() -> [WorkloadRoute])?
     private let events: SocketEvents
     private let sockets: NamespaceThread
@@ -27,19 +27,19 @@ final class InboundAssociation: SocketHandler, Association {
     private unowned let owner: any DatagramOwner
 
     private var socket: DeliverySocket?
-    /// The port that was asked.
+    /// The workload's endpoint that the peer originally addressed.
     private(set) var destination: Endpoint?
     /// This association's key in `callerPorts`.
     private var source: Endpoint?
-    /// Writes a datagram for a port of the workload into its TAP; nil where there is a socket.
+    /// Writes a datagram to a workload port through the TAP device. Nil if delivery uses a socket.
     private var frames: (([UInt8], UInt16) -> Void)?
-    /// Other ports of the workload that have answered.
+    /// The workload's other ports that have sent replies.
     private var others: Set<UInt16> = []
-    /// The port to which the peer's datagrams go; nil if the peer names one that hasn't answered.
+    /// The workload port to which the peer's datagrams are sent, or nil if the peer has selected a port that hasn't replied.
     private var target: UInt16?
     private var link: (any StreamLink)?
     private var stream = StreamID(number: 0)
-    /// Datagrams to send again on the next route; nil once the workload has answered.
+    /// The datagrams to resend if the current route refuses them. Nil once the workload has replied.
     private var unanswered: [ByteBuffer]? = []
     private(set) var lastUse = MonotonicTime.current()
     private var isOver = false
@@ -57,7 +57,7 @@ final class InboundAssociation: SocketHandler, Association {
         self.owner = owner
     }
 
-    /// Opens the socket of the next route. False where none is left.
+    /// Opens a socket for the next route. Returns false if no route is left.
     func open() throws(SystemError) -> Bool {
         if routes.isEmpty, let rest = restOfRoutes {
             routes = rest()[...]
@@ -95,7 +95,7 @@ final class InboundAssociation: SocketHandler, Association {
         return true
     }
 
-    /// Delivers by frames instead of a socket.
+    /// Configures delivery through the TAP device, using `frames`, instead of a socket.
     func open(from source: Endpoint, to destination: Endpoint, frames: @escaping ([UInt8], UInt16) -> Void) {
         self.source = source
         self.destination = destination
@@ -104,7 +104,8 @@ final class InboundAssociation: SocketHandler, Association {
         callerPorts.add(self, from: source)
     }
 
-    /// Another socket has the same port from now on, and gets all but the answers of the port that was asked.
+    /// Connects the socket to its destination, so that another socket on the same source port receives everything except that
+    /// destination's replies.
     func narrow() {
         if let socket, let destination { _ = Socket.connect(socket.descriptor, to: destination) }
     }
@@ -122,11 +123,11 @@ final class InboundAssociation: SocketHandler, Association {
         self.stream = stream
     }
 
-    // MARK: From the workload
+    // MARK: Receiving from the workload
 
     func ready(_ happened: UInt32) {
         let room: UnsafeMutableRawBufferPointer = events.scratch
-        // Other sockets have their turn after so many datagrams.
+        // Limit the batch, so that other sockets get a turn.
         for _ in 0..<64 {
             switch socket?.receive(into: room) {
             case .datagram(let count, let port)?: answer(ByteBuffer(bytes: room[..<count]), fromPort: port)
@@ -149,7 +150,7 @@ final class InboundAssociation: SocketHandler, Association {
         link?.writeDatagram(bytes, on: stream, port: others.isEmpty ? nil : port)
     }
 
-    /// Nothing listens at the end of the current route.
+    /// Handles a port-unreachable error: retries on the next route if the workload hasn't replied yet, or else closes the association.
     private func refused() {
         guard let again = unanswered, (try? open()) == true else {
             link?.reset(stream, .workloadRefused)
@@ -159,7 +160,7 @@ final class InboundAssociation: SocketHandler, Association {
         for bytes in again { write(bytes) }
     }
 
-    // MARK: From the peer
+    // MARK: Receiving from the peer
 
     func receive(_ bytes: ByteBuffer) {}
 
@@ -177,7 +178,7 @@ final class InboundAssociation: SocketHandler, Association {
     private func write(_ bytes: ByteBuffer) {
         guard let socket, let destination, let target else { return }
         if let count = unanswered?.count, count < 4 {
-            // A slice would keep the whole buffer of the session's read.
+            // Copy the bytes, because a slice would retain the session's whole read buffer.
             unanswered?.append(ByteBuffer(bytes: bytes.readableBytesView))
         }
         let isSent: Bool = bytes.withUnsafeReadableBytes {
@@ -195,7 +196,7 @@ final class InboundAssociation: SocketHandler, Association {
 
     func becameSendable() {}
 
-    // MARK: The end
+    // MARK: Closing
 
     func cut(_ reason: CloseReason) {
         isOver = true

@@ -1,7 +1,8 @@
-// The program's connections to its own address, where it listens on 127.0.0.1 alone, or on another port than it serves.
+// Relays the program's connections to its own address, if it listens only on 127.0.0.1 or on a different port than it serves.
 //
-// The kernel holds the first segment of such a connection. A listener is opened for it, and closed once it has accepted all that
-// were let go: while it is open the program couldn't take the port for itself. The bytes never leave the workload's network.
+// The kernel queues the SYN of such a connection. A temporary listener is opened for it, and closed once it has accepted all
+// released connections, because the program can't bind the port while it is open. The data never leaves the workload's network
+// namespace.
 
 import Glibc
 import Identity
@@ -14,7 +15,7 @@ import Workloads
 final class OwnPorts {
     private final class Listener: SocketHandler {
         let socket: Int32
-        /// Connections that were let go, and haven't been accepted.
+        /// The number of connections that were released from the kernel's queue but haven't been accepted yet.
         var expected = 0
         var isForProgramOnly: Bool = false
         var timeout: Scheduled<Void>?
@@ -28,7 +29,7 @@ final class OwnPorts {
     private let events: SocketEvents
     private var listeners: [Endpoint: Listener] = [:]
 
-    /// A connection that hasn't come by then has been given up.
+    /// How long to wait for an expected connection before assuming that it was abandoned.
     private static let timeout = TimeAmount.seconds(2)
 
     init(sockets: NamespaceThread, events: SocketEvents) {
@@ -38,12 +39,13 @@ final class OwnPorts {
 
     func listens(at endpoint: Endpoint) -> Bool { listeners[endpoint] != nil }
 
-    /// The kernel accepts one more connection to `endpoint` when this returns.
+    /// Opens a listener at `endpoint` for one more connection, which will be relayed to the program's `port`.
     func expect(at endpoint: Endpoint, leadingTo port: UInt16, isHTTP: Bool) throws(SystemError) {
         let listener: Listener
         if let open = listeners[endpoint] { listener = open } else { listener = try open(endpoint, port) }
         listener.expected += 1
-        // Other connections were inspected only if they are for the HTTP port itself, so this listener must not redirect them there.
+        // Restrict this listener to the program's own connections if it leads to an HTTP port, because others would bypass
+        // request inspection.
         listener.isForProgramOnly = listener.isForProgramOnly || isHTTP && port != endpoint.port
         listener.timeout?.cancel()
         listener.timeout = events.eventLoop.assumeIsolated().scheduleTask(in: OwnPorts.timeout) {
@@ -88,7 +90,8 @@ final class OwnPorts {
         close(listener.socket)
     }
 
-    /// A peer's delivery may come by the listener, too. Each is seen as callers of 127.0.0.1 are: at its local half.
+    /// Relays an accepted connection to the program's `port`. It may also be a peer's delivery. As for any delivery to 127.0.0.1,
+    /// the source is mapped into the local half of the virtual IP range.
     private func lead(_ connection: Int32, from source: Endpoint, to port: UInt16, own: Endpoint) {
         var source = source
         if let number = source.address.v4,
@@ -108,7 +111,7 @@ final class OwnPorts {
     }
 }
 
-/// A connection of the program to itself, which keeps itself alive until both sockets are closed.
+/// A relayed connection from the program to itself. The object retains itself until both sockets are closed.
 private final class OwnConnection: SocketRelayDelegate {
     private let relay: SocketRelay
     private var retained: OwnConnection?

@@ -20,7 +20,7 @@ final class ProgramSockets {
 
     init(_ driver: Driver) { self.driver = driver }
 
-    /// Finds the ports on which the program listens. Does nothing before it runs.
+    /// Reports the program's listening ports to the core. Does nothing before the program has started.
     func findPorts() {
         guard processID != nil, !driver.drainer.isDraining, driver.core.configuration.servesWhatListens else {
             return
@@ -32,7 +32,7 @@ final class ProgramSockets {
                 .compactMap {
                     (listener: mesh_listener) -> ProgramListener? in
                     let isLocal = listener.is_loopback != 0
-                    // UDP sockets at other addresses are this sidecar's own, for deliveries.
+                    // Skip UDP sockets bound to other addresses, which are this sidecar's own delivery sockets.
                     guard let kind = FlowProtocol(rawValue: listener.protocol),
                         kind == .tcp || isLocal || listener.place.isReached(own: own, twin: twin),
                         !isLocal || listener.is_connected == 0
@@ -47,8 +47,8 @@ final class ProgramSockets {
         }
     }
 
-    /// Asks the kernel for listening sockets only. Reading /proc/net/tcp would walk its table of all
-    /// connections, which takes milliseconds on a large host.
+    /// Returns the program's listening sockets, using sock_diag. Reading /proc/net/tcp would scan all connections, which takes
+    /// milliseconds on a large host.
     private func listeningSockets(hasDatagrams: Bool) throws(SystemError) -> [mesh_listener] {
         let socket = try diagSocket()
         var found = [mesh_listener](repeating: mesh_listener(), count: Limits.listenersMaximum)
@@ -68,7 +68,7 @@ final class ProgramSockets {
         return socket
     }
 
-    /// The workload's TCP connections.
+    /// Returns the workload's TCP connections.
     func connections() -> [mesh_connection] {
         guard let socket = try? diagSocket() else { return [] }
         var found = [mesh_connection](repeating: mesh_connection(), count: 4_096)
@@ -86,13 +86,13 @@ final class ProgramSockets {
         for port in driver.core.configuration.servesNamed.sorted() where port.protocol == .tcp { probe(port) }
     }
 
-    /// With `--beside`, the program may already be running, or may be started once the sidecar is ready.
+    /// Starts the startup timeout for a `--beside` program, which may already be running or may start once the sidecar is ready.
     func expectBeside() {
         startupDeadline = .now() + .nanoseconds(Int64(Limits.startTimeout.nanoseconds))
         probeServedPorts()
     }
 
-    /// With `--beside`, the served ports that other machines can reach without the sidecar; nil if that is unknown.
+    /// Returns the served ports that other machines can reach without going through a `--beside` sidecar, or nil if that is unknown.
     func exposedPorts() -> [ServicePort]? {
         guard let listening = try? listeningSockets(hasDatagrams: true) else { return nil }
         let configuration: WorkloadConfiguration = driver.core.configuration
@@ -153,7 +153,7 @@ final class ProgramSockets {
         findPorts()
     }
 
-    /// The number of bytes left in the exited program's sockets; nil if the kernel can't be queried.
+    /// Returns the number of bytes still queued in the exited program's sockets, or nil if the kernel can't be queried.
     func closingByteCount() -> Int? {
         guard let socket = try? diagSocket() else { return nil }
         return Int(clamping: mesh_closing_bytes(socket))

@@ -1,4 +1,4 @@
-// The way into the workload: connections to the ports that it serves.
+// Opens connections from the sidecar to the ports that the workload serves.
 
 import Glibc
 import Identity
@@ -10,12 +10,12 @@ import Transport
 
 /// An attempt to connect to the workload, over one or more routes.
 ///
-/// The next route is tried only when the kernel refused the connection: nothing listens there. On one machine a connection is
-/// made inside connect(2), or nearly so, and the second call says so; a full backlog is the exception, for which the socket is
-/// checked again at growing intervals, until the kernel gives up or the attempt is cancelled.
+/// The next route is tried if the kernel refuses the connection because nothing is listening. A local connection normally
+/// completes during connect(2), which a second call confirms. If the backlog is full, the socket is rechecked at increasing
+/// intervals until the kernel gives up or the attempt is cancelled.
 final class WorkloadConnector {
     enum Outcome {
-        /// A connected socket that is reset on close, which the receiver owns.
+        /// The connected socket, which resets on close. The receiver takes ownership.
         case connected(Int32)
         case failed(CloseReason)
     }
@@ -26,17 +26,17 @@ final class WorkloadConnector {
     private var routes: ArraySlice<WorkloadRoute>
     private var triedRest = false
     private var round = 0
-    /// Until then a refusal means that the program is still starting.
+    /// The time until which refusals are retried, because the program may still be starting.
     private let retryDeadline: NIODeadline
     private var refusalDelay = TimeAmount.milliseconds(1)
-    /// A program that is about to listen does so within milliseconds; after that, retries back off.
+    /// The number of retries left before backing off. A program that is about to listen usually does so within milliseconds.
     private var quickRetries = 50
     private var retry: Scheduled<Void>?
     private var pending: Int32 = -1
-    /// Nil once called, or cancelled.
+    /// The completion handler, or nil once it has been called or the attempt was cancelled.
     private var completion: ((Outcome) -> Void)?
 
-    /// - Parameter retryDeadline: until when all routes are tried again after a refusal.
+    /// Creates a connection attempt. If all routes refuse the connection, they are retried until `retryDeadline`.
     init(
         routes: WorkloadRoutes, loop: any EventLoop, sockets: NamespaceThread,
         retryDeadline: NIODeadline = .uptimeNanoseconds(0), completion: @escaping (Outcome) -> Void
@@ -49,7 +49,7 @@ final class WorkloadConnector {
         self.completion = completion
     }
 
-    /// Calls the completion, at once where the workload is quick.
+    /// Starts connecting. The completion handler may be called before this returns.
     func start() {
         while let route = nextRoute() {
             do {
@@ -79,8 +79,8 @@ final class WorkloadConnector {
         start()
     }
 
-    /// While the program is still starting, the fallback routes are tried only every eighth time: the attempts take processor
-    /// time from the program.
+    /// Returns the next route to try. While the program is starting, fallback routes are tried only every eighth round, to leave
+    /// it more CPU time.
     private func nextRoute() -> WorkloadRoute? {
         if let route = routes.popFirst() { return route }
         guard !triedRest, round % 8 == 0 || .now() >= retryDeadline else { return nil }
@@ -102,7 +102,7 @@ final class WorkloadConnector {
         call?(outcome)
     }
 
-    // MARK: One route
+    // MARK: Trying a single route
 
     private enum Attempt {
         case connected(Int32)
@@ -111,7 +111,7 @@ final class WorkloadConnector {
         case unreachable
     }
 
-    /// From the caller's own port where it is free, else from any.
+    /// Connects over `route`, from the caller's own source port if it is free, or else from any port.
     private func open(_ route: WorkloadRoute) throws(SystemError) -> Attempt {
         if route.source.port != 0 {
             let attempt = try open(route, from: route.source)
@@ -120,7 +120,7 @@ final class WorkloadConnector {
         return try open(route, from: Endpoint(route.source.address, 0)) ?? .unreachable
     }
 
-    /// Nil where `source` can't be used.
+    /// Connects over `route` from `source`. Returns nil if that source endpoint is unavailable.
     private func open(_ route: WorkloadRoute, from source: Endpoint) throws(SystemError) -> Attempt? {
         let socket = try sockets.take(route.kind)
         Socket.resetOnClose(socket)

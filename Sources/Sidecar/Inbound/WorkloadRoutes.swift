@@ -1,28 +1,30 @@
-// The ways to a port of the workload, in the order in which they are tried.
+// The routes by which the sidecar can reach a port of the workload, in the order in which they are tried.
 
 import Identity
 import Primitives
 import Workloads
 
-/// A namespace, the address that the workload shall see, and the one that it may listen on.
+/// A way to reach the workload: a network namespace, the source address that the workload will see, and an address that it may
+/// listen on.
 struct WorkloadRoute {
     var kind: SocketKind
     var source: Endpoint
     var destination: Endpoint
-    /// Whether the workload's network may lack it; the next one is tried then.
+    /// Whether the workload's network may not support this route, in which case the next route is tried.
     var isOptional = false
 
-    /// The source for datagrams. In the workload's own network the destination's port would keep the program from binding it.
+    /// The source endpoint for datagrams. In the workload's own namespace it avoids the destination's port, which the program
+    /// couldn't bind otherwise.
     var datagramSource: Endpoint {
         kind.location == .workload && source.port == destination.port ? Endpoint(source.address, 0) : source
     }
 
-    /// From the caller's address, through M, to the workload's own: as its peers see it.
+    /// Returns a route from the caller's virtual IP, in the mesh-side namespace, to the workload's own address.
     static func own(_ address: IPAddress, from source: Endpoint, to port: UInt16) -> WorkloadRoute {
         route(.mesh, from: source, to: address, port)
     }
 
-    /// From the local half of the caller's address, inside W.
+    /// Returns a route within the workload's namespace, from a local address that represents the caller.
     static func local(_ address: IPAddress, from source: Endpoint, to port: UInt16) -> WorkloadRoute {
         route(.workload, from: source, to: address, port)
     }
@@ -37,35 +39,37 @@ struct WorkloadRoute {
 }
 
 struct WorkloadRoutes {
-    /// To the own address, then to 127.0.0.1, for programs that listen on that alone.
+    /// The primary routes: to the workload's own address, then to 127.0.0.1 for programs that listen only there.
     var first: [WorkloadRoute]
-    /// Fallback routes for programs that listen on IPv6 alone. Made only once all of `first` are refused, since nearly every
-    /// program takes one of those.
+    /// Returns the fallback routes, for programs that listen only on IPv6. They are computed lazily, because nearly every program
+    /// accepts one of `first`.
     var rest: () -> [WorkloadRoute] = { [] }
 
-    /// The address by which the workload dials the caller, with the caller's port; nil for a client from outside.
+    /// The virtual IP at which the workload reaches the caller, with the caller's source port. Nil for an outside client.
     var caller: Endpoint?
 
     init(_ first: [WorkloadRoute]) { self.first = first }
 
-    /// The routes to a program in the sidecar's own network.
+    /// Creates the routes to a `--beside` program, which shares the sidecar's network namespace.
     init(beside port: UInt16, from source: IPAddress) {
         first = [
             .local(IPAddress(v4: 0x7F00_0001), from: Endpoint(BesideMode.source(for: source), 0), to: port)
         ]
         rest = {
             var route: WorkloadRoute = .local(.loopbackV6, from: Endpoint(.loopbackV6, 0), to: port)
-            // Many containers have no IPv6.
+            // The route is optional, because many containers have no IPv6.
             route.isOptional = true
             return [route]
         }
     }
 
+    /// Creates the routes to the workload's `port`.
+    ///
     /// - Parameters:
-    ///   - own: the workload's address; nil before its first certificate.
-    ///   - source: the caller's.
-    ///   - localSource: its local half, which callers of 127.0.0.1 have, and on `slirp` all.
-    ///   - ipv6: the IPv6 twin of an address, where there is IPv6.
+    ///   - own: the workload's address, or nil before its first certificate.
+    ///   - source: the caller's virtual IP and port.
+    ///   - localSource: the caller's alias in the local half of the range, used for 127.0.0.1 and for all routes with `slirp`.
+    ///   - ipv6: returns the IPv6 equivalent of an address, or nil without IPv6.
     init(
         to port: UInt16, own: IPAddress?, from source: Endpoint, or localSource: Endpoint, isVeth: Bool,
         ipv6: @escaping (IPAddress) -> IPAddress?

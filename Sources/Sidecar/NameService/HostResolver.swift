@@ -1,4 +1,4 @@
-// The host's own resolver, for the names and addresses that `egress` allows.
+// Looks up the names and addresses that `egress` allows, using the host's resolver.
 
 import CLinuxShims
 import Glibc
@@ -9,11 +9,12 @@ import SidecarProtocol
 import SystemIO
 import Workloads
 
-/// Runs each blocking lookup on a thread of its own, so that none waits for another. A lookup past the limit fails at once.
+/// Runs each blocking DNS lookup on its own thread, so that lookups don't wait for each other. Lookups beyond the limit fail
+/// immediately.
 final class HostResolver {
-    /// The answer of the host's name servers to a query for records.
+    /// The result of querying the host's name servers for DNS records.
     enum Records: Sendable {
-        /// Their whole response.
+        /// The name server's complete response message.
         case response([UInt8])
         /// The name that /etc/hosts has for an address.
         case hostName(String)
@@ -28,9 +29,12 @@ final class HostResolver {
     private let timeout: TimeAmount
     private var running = 0
 
+    /// Creates a resolver that runs at most `runningMaximum` lookups at a time.
+    ///
     /// - Parameters:
-    ///   - timeout: the C library waits forever for an answer over TCP, and later questions for that name would join the wait.
-    ///   - onRefusal: called for each lookup that fails because it can't get a thread.
+    ///   - timeout: limits each lookup, because libc waits indefinitely for a TCP response, and later queries for that name would
+    ///     wait too.
+    ///   - onRefusal: called for each lookup that fails because no thread is available.
     init(
         loop: any EventLoop, runningMaximum: Int = 1, timeout: TimeAmount = .seconds(30),
         onRefusal: @escaping () -> Void = {}
@@ -41,12 +45,12 @@ final class HostResolver {
         self.onRefusal = onRefusal
     }
 
-    /// Calls back on the event loop, with IPv4 addresses.
+    /// Resolves `host` to IPv4 addresses, and calls `completion` on the event loop.
     func lookUp(_ host: String, usesSearchList: Bool = true, completion: @escaping (NameLookup) -> Void) {
         ask({ HostResolver.addresses(of: host, usesSearchList) }, orElse: .failure, completion)
     }
 
-    /// Looks up the reverse name of an address, if the kernel finds the address in one of `scopes`.
+    /// Performs a reverse lookup of `address`, provided that the kernel's routes place it in one of `scopes`.
     func records(
         of address: IPAddress, name: String, type: UInt16, in scopes: Set<AddressScope>,
         completion: @escaping (Records) -> Void
@@ -82,25 +86,26 @@ final class HostResolver {
         }
         onRefusal()
         timer.cancel()
-        // The caller may be in the middle of the core's effects.
+        // Defer the completion, because the caller may still be performing the core's effects.
         loop.execute { finish(failure) }
     }
 
-    // MARK: The thread
+    // MARK: Lookup threads
 
     private final class Work: Sendable {
         let run: @Sendable () -> Void
         init(_ run: @escaping @Sendable () -> Void) { self.run = run }
     }
 
-    /// - Returns: false if the system has no thread to give.
+    /// Runs `body` on a new detached thread. Returns false if the thread can't be created.
     private static func startThread(_ body: @escaping @Sendable () -> Void) -> Bool {
         let work = Unmanaged.passRetained(Work(body))
         var attributes = pthread_attr_t()
         pthread_attr_init(&attributes)
         defer { pthread_attr_destroy(&attributes) }
         pthread_attr_setdetachstate(&attributes, Int32(PTHREAD_CREATE_DETACHED))
-        // glibc keeps 40 MiB of ended threads' stacks with some used pages each, so larger stacks leave fewer pages behind.
+        // Use a large stack: glibc caches 40 MiB of exited threads' stacks, each with some resident pages, so fewer, larger
+        // stacks retain less memory.
         pthread_attr_setstacksize(&attributes, 1 << 20)
         var thread = pthread_t()
         let code = pthread_create(
@@ -118,7 +123,7 @@ final class HostResolver {
     }
 
     private static func addresses(of host: String, _ usesSearchList: Bool) -> NameLookup {
-        // A final dot turns the search list off, but the C library then doesn't find the name in /etc/hosts.
+        // A trailing dot disables the search list, but also stops libc from finding the name in /etc/hosts, so omit it for such names.
         NameLookup(resolving: usesSearchList || hostsFile.contains(host) ? host : host + ".")
     }
 
@@ -133,7 +138,8 @@ final class HostResolver {
         return records(of: name, type)
     }
 
-    /// Asks the kernel as the user-space stack does for a flow, which sends nothing. Nil if the kernel can't be asked.
+    /// Asks the kernel whether `address` is on this host, on a local link or elsewhere, without sending any packet. Returns nil
+    /// on failure.
     private static func scope(of address: IPAddress) -> AddressScope? {
         guard let number = address.v4 else { return .elsewhere }
         switch mesh_address_place(number.bigEndian) {
@@ -145,7 +151,7 @@ final class HostResolver {
     }
 
     private static func records(of name: String, _ type: UInt16) -> Records {
-        // The pages of an uninitialized buffer take no memory while the lookup waits.
+        // Leave the buffer uninitialized, so that its pages use no memory while the lookup waits.
         let response: UnsafeMutableBufferPointer<UInt8> = .allocate(capacity: Limits.dnsResponseBytesMaximum)
         defer { response.deallocate() }
         let count = mesh_query_records(name, type, response.baseAddress, Int32(response.count))

@@ -1,4 +1,5 @@
-// Resolves a name by the host's name service switch. Unlike getaddrinfo(3), gethostbyname_r(3) reports the chain of CNAME records.
+// Resolves a name through the host's name service switch. Uses gethostbyname_r(3), which reports the CNAME chain, unlike
+// getaddrinfo(3).
 
 import Glibc
 import Identity
@@ -7,10 +8,10 @@ import SidecarProtocol
 import Workloads
 
 extension NameLookup {
-    /// Blocks for as long as the resolver takes.
+    /// Resolves `name`, blocking until the resolver returns.
     init(resolving name: String) {
         var size: Int = 4_096
-        // The entry of the longest DNS response needs a few times the response's size.
+        // Grow the buffer as needed: the `hostent` for the largest DNS response takes several times the response's size.
         while size <= 16 * Limits.dnsResponseBytesMaximum {
             if let result = NameLookup.attempt(name, bufferSize: size) {
                 self = result
@@ -21,7 +22,7 @@ extension NameLookup {
         self = .failure
     }
 
-    /// Nil if the buffer is too small.
+    /// Performs the lookup with a buffer of `bufferSize` bytes. Returns nil if the buffer is too small.
     private static func attempt(_ name: String, bufferSize: Int) -> NameLookup? {
         let buffer: UnsafeMutablePointer<CChar> = .allocate(capacity: bufferSize)
         defer { buffer.deallocate() }

@@ -1,5 +1,5 @@
-// The workload's name server, at port 53 of its range's 53rd address, over UDP and TCP. Programs of images that were written for
-// docker ask the one at 127.0.0.11, and configs of the host name its own resolver, such as 127.0.0.53.
+// The workload's DNS server, on UDP and TCP port 53 of the 53rd address in its virtual IP range. It also listens on 127.0.0.11,
+// which images written for Docker use, or on the host's own resolver address, such as 127.0.0.53.
 
 import Glibc
 import Identity
@@ -10,7 +10,7 @@ import SystemIO
 import Transport
 import Workloads
 
-/// Reads questions, hands them to the core, and writes the core's answers.
+/// Receives the workload's DNS queries, passes them to the sidecar core, and sends the core's responses.
 final class NameService {
     typealias Ask = (QueryID, NameQuestion) -> Void
 
@@ -19,19 +19,19 @@ final class NameService {
     private var waiting = WaitingQuestions<Reply>()
     private var pairs = PairedQuestions()
     private var channels: [any Channel] = []
-    /// Where it listens among the program's own sockets.
+    /// The loopback endpoints on which this server listens in the workload's own network namespace.
     private(set) var loopbackEndpoints: Set<Endpoint> = []
     private(set) var connectionCount = 0
-    /// Questions that were refused or dropped at a limit.
+    /// The number of queries that were refused or dropped because of a limit.
     var refusedCount: UInt64 { waiting.droppedCount }
 
     enum Reply {
         case datagram(any Channel, SocketAddress)
         case stream(any Channel)
-        /// Through the user-space stack, to this socket of the workload.
+        /// The reply is sent through the user-space network stack to this endpoint of the workload.
         case frames(Endpoint, ([UInt8]) -> Void)
 
-        /// The resolver's socket; nil on `slirp`, which has one family.
+        /// The endpoint of the querying resolver. Nil with `slirp`, which supports only one address family.
         var asker: Endpoint? {
             switch self {
             case .datagram(_, let address): Endpoint(address)
@@ -49,7 +49,7 @@ final class NameService {
         }
     }
 
-    /// Docker's, which some images have in their own configs.
+    /// The address of Docker's embedded DNS server, which some images hard-code in their configs.
     private static let dockerAddress = IPAddress(v4: 0x7F00_000B)
 
     init(loop: any EventLoop, ask: @escaping Ask) {
@@ -57,17 +57,17 @@ final class NameService {
         self.ask = ask
     }
 
-    /// Both sockets take questions when this returns.
+    /// Starts serving DNS at `endpoint`. Both the UDP and TCP sockets are ready when this returns.
     func open(_ listeners: MeshListeners, at endpoint: Endpoint) throws(SystemError) {
         serve(
             datagrams: try listeners.open(endpoint, .datagrams),
             streams: try listeners.open(endpoint))
     }
 
-    /// Also serves on the workload's loopback, unless the program wants that port itself.
+    /// Also serves DNS on the workload's loopback interface, unless the program needs port 53 itself.
     func openLoopback(_ configuration: WorkloadConfiguration, sockets: NamespaceThread) throws(SystemError) {
         let isImage = !configuration.image.name.isEmpty
-        // A name server that doesn't name its port serves `any`.
+        // Treat `any` as using port 53 too, because a name server's config may not list its port.
         let isTaken =
             configuration.serves.contains {
                 configuration.programPort(of: $0).port == WorkloadResolver.port || $0 == .any && !isImage
@@ -131,7 +131,7 @@ final class NameService {
         return socket
     }
 
-    /// Takes questions from a connection that the user-space stack accepted.
+    /// Serves DNS queries on a TCP connection that the user-space network stack has accepted.
     func serve(_ socket: Int32) {
         let bound = NIOLoopBound(self, eventLoop: loop)
         ClientBootstrap(group: loop)
@@ -147,10 +147,10 @@ final class NameService {
             .whenFailure { _ in }
     }
 
-    // MARK: Questions
+    // MARK: Queries
 
-    /// Handles a resolver's message. A malformed one gets an error, or is dropped if it can't be answered. A question past the
-    /// limit fails at once.
+    /// Handles a DNS query. A malformed one gets an error, or is dropped if it can't be answered. Queries beyond the limit fail
+    /// immediately.
     func received(_ message: [UInt8], _ reply: Reply) {
         let question: DNSQuestion
         do {
@@ -195,7 +195,7 @@ final class NameService {
         }
     }
 
-    /// Records that the host's name servers were asked for.
+    /// Answers a query with the result from the host's name servers.
     func answer(_ query: QueryID, _ records: HostResolver.Records) {
         finish(query) { question in
             switch records {
@@ -208,7 +208,7 @@ final class NameService {
         }
     }
 
-    /// - Parameter response: makes the response to one asker's message; nil stands for a server failure.
+    /// Responds to every client that is waiting for `query`. `response` builds each client's message, and returns nil for SERVFAIL.
     private func finish(_ query: QueryID, response: (DNSQuestion) -> [UInt8]?) {
         for asker in waiting.take(query) {
             let message: [UInt8] =
@@ -257,11 +257,11 @@ private final class DatagramQuestions: ChannelInboundHandler {
             Array(envelope.data.readableBytesView), .datagram(context.channel, envelope.remoteAddress))
     }
 
-    /// An ICMP error for an answer that nobody waited for.
+    /// Ignores errors, such as an ICMP error for a response that the client no longer waited for.
     func errorCaught(context: ChannelHandlerContext, error: any Error) {}
 }
 
-/// Questions on a connection: each with its length before it (RFC 1035 §4.2.2).
+/// Reads length-prefixed DNS queries from a TCP connection (RFC 1035 §4.2.2).
 final class StreamQuestions: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
 

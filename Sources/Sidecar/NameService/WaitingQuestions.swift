@@ -1,10 +1,10 @@
-// The DNS questions that have no answer yet, and who waits for each.
+// The unanswered DNS queries, and the clients that are waiting for each.
 
 import Identity
 import Primitives
 import Workloads
 
-/// Merges equal questions, so that a name whose server is silent takes one entry however often resolvers repeat it.
+/// Merges identical DNS queries, so that a name whose server doesn't respond uses one entry however often resolvers retry.
 struct WaitingQuestions<Reply> {
     enum Origin: Hashable {
         case datagram(Endpoint?)
@@ -18,10 +18,10 @@ struct WaitingQuestions<Reply> {
     }
 
     enum Admission: Equatable {
-        /// Nobody is working on this question yet.
+        /// No identical query is pending, so the caller must resolve this one.
         case new(QueryID)
         case merged
-        /// The limit of questions is reached.
+        /// The limit on pending queries has been reached.
         case refused
     }
 
@@ -29,7 +29,7 @@ struct WaitingQuestions<Reply> {
     private var entries: [QueryID: (question: NameQuestion, askers: [Asker])] = [:]
     private var lastNumber: UInt64 = 0
     private(set) var askerCount: Int = 0
-    /// Askers that were refused or forgotten at a limit.
+    /// The number of waiting clients that were refused or evicted because of a limit.
     private(set) var droppedCount: UInt64 = 0
 
     mutating func add(_ question: NameQuestion, of asker: Asker) -> Admission {
@@ -53,17 +53,18 @@ struct WaitingQuestions<Reply> {
         return .new(id)
     }
 
-    /// Ends a question, and returns those who wait for its answer.
+    /// Removes a pending query, and returns the clients that are waiting for its answer.
     mutating func take(_ id: QueryID) -> [Asker] {
         guard let (question, askers) = entries.removeValue(forKey: id) else { return [] }
         ids[question] = nil
         askerCount -= askers.count
-        // A dictionary keeps its capacity, which an idle sidecar shouldn't hold after a burst.
+        // Release the dictionaries' capacity, so that an idle sidecar doesn't hold it after a burst.
         if entries.isEmpty { (ids, entries) = ([:], [:]) }
         return askers
     }
 
-    /// Forgets the askers of a closed connection. Their questions stay until the answers arrive, for others to join.
+    /// Removes the waiting clients of a closed connection. Their queries stay pending until answered, so that others can still
+    /// join them.
     mutating func removeAskers(from origin: Origin) {
         for (id, entry) in entries where entry.askers.contains(where: { $0.origin == origin }) {
             let rest: [Asker] = entry.askers.filter { $0.origin != origin }
@@ -72,13 +73,15 @@ struct WaitingQuestions<Reply> {
         }
     }
 
-    /// Only UDP has retransmissions. Looking at the latest askers alone keeps the cost constant, and a second answer is harmless.
+    /// Returns whether `asker` is a UDP retransmission. Only the latest clients are checked, which bounds the cost; a duplicate
+    /// response is harmless.
     private func isRepeated(_ asker: Asker, among askers: [Asker]) -> Bool {
         guard case .datagram = asker.origin else { return false }
         return askers.suffix(64).contains { $0.origin == asker.origin && $0.message.id == asker.message.id }
     }
 
-    /// A resolver on UDP leaves without notice. The oldest askers of the most crowded question are the likeliest to have left.
+    /// Evicts the older half of the clients of the most popular query. UDP clients give up silently, and these are the likeliest
+    /// to have done so.
     private mutating func forgetOldestAskers() {
         guard let id = entries.max(by: { $0.value.askers.count < $1.value.askers.count })?.key else { return }
         let count: Int = (entries[id]?.askers.count ?? 0) / 2

@@ -26,10 +26,10 @@ final class WorkloadDNS {
 
     init(_ driver: Driver) { self.driver = driver }
 
-    /// Questions that were refused or dropped at any limit.
+    /// The number of DNS queries that were refused or dropped because of any limit.
     var refusedCount: UInt64 { server.refusedCount + refusedLookupCount }
 
-    /// A lookup opens a socket for each of up to three name servers, and flows need descriptors, too.
+    /// The maximum number of concurrent lookups. Each opens up to three sockets, and flows need descriptors too.
     private var lookupsMaximum: Int { min(Limits.resolutionsMaximum, driver.counters.descriptorsMaximum / 4) }
 
     private func noteRefusedLookup() {

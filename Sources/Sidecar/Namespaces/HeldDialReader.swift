@@ -1,11 +1,12 @@
-// Connections and datagrams of the workload that found no listener in M, as the kernel tells of them while it holds them.
+// Reads the packets that the kernel has queued for the sidecar, such as the workload's connection attempts and datagrams that
+// found no listener.
 
 import CLinuxShims
 
 enum HeldDialReader {
     private static let batch = 64
 
-    /// The packets that have arrived, each with the number that releases it.
+    /// Returns the newly queued packets, each with the ID by which it is released.
     static func next(_ descriptor: Int32) -> [HeldPacket] {
         var packets: [HeldPacket] = []
         var found = mesh_held_dial()
@@ -19,6 +20,6 @@ enum HeldDialReader {
 
 struct HeldPacket: Sendable {
     let number: UInt32
-    /// The packet's first bytes, from the IP header on.
+    /// The start of the packet, beginning with the IP header.
     let bytes: [UInt8]
 }

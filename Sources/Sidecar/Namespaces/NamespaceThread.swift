@@ -1,20 +1,19 @@
-// The threads beside the event loop that make sockets inside the workload's network namespaces. The first
-// one also reads the launcher's socket and the kernel's refusals, and learns of steps of the wall clock.
+// The helper threads that create sockets inside the workload's network namespaces. The first one also reads the launcher's socket
+// and the kernel's connection refusals, and detects jumps of the wall clock.
 //
 // Theory of operation
 //
-//   A socket belongs to the network namespace that its maker's thread is in, permanently; bind, connect and
-//   listen don't look at the thread any more. The event loop must stay in the host's namespace, where
-//   peers are, and an ordinary user can't enter that one again after leaving it. So the first thread enters
-//   M (the mesh side), and a second one W (the workload's), where there are both; each of them stays there,
-//   and so can give up the right to enter namespaces. They keep a stock of blank sockets, which the event
-//   loop takes without waiting; it waits only when the stock is empty, for one socket(2).
+//   A socket permanently belongs to the network namespace of the thread that created it; bind, connect and listen work from any
+//   thread. The event loop must stay in the host's namespace, where peers are, and a non-root user can't re-enter that namespace
+//   after leaving it. So the first thread enters M (the mesh side), and a second one enters W (the workload's), if both exist.
+//   Each stays there, and so can drop the capability to switch namespaces. They maintain a pool of unbound sockets, which the
+//   event loop takes without blocking. Only if the pool is empty does it wait, for one socket(2) call.
 //
 //          launcher's socket ──┐
 //       requests to refill ────┼── poll ── messages and clock steps go to the event loop
-//            clock timer ──────┘          sockets go into the stock
+//            clock timer ──────┘          sockets go into the pool
 //
-//   Everything shared is in `stock`, under its lock.
+//   All shared state is in `stock`, protected by its lock.
 
 import CLinuxShims
 import Glibc
@@ -23,11 +22,11 @@ import SystemIO
 import Transport
 import Workloads
 
-/// A kind of blank socket, and where it lives.
+/// The type of an unbound socket, and the network namespace in which it is created.
 struct SocketKind: Hashable, Sendable {
     enum Location: Hashable, Sendable { case mesh, workload }
-    /// TCP, UDP, or raw ICMP, of either family; or questions to the kernel about others' sockets. `marked` is TCP that the
-    /// rules of W tell from the program's, and `packets` a packet socket.
+    /// The purpose of a socket: TCP (`streams`), UDP (`datagrams`), raw ICMP (`errors`), sock_diag (`diagnosis`), TCP that the
+    /// workload's firewall rules can distinguish from the program's (`marked`), or a packet socket (`packets`).
     enum Use: Hashable, Sendable { case streams, datagrams, errors, diagnosis, marked, packets }
     var location: Location
     var use: Use
@@ -39,20 +38,20 @@ struct SocketKind: Hashable, Sendable {
     static let workloadTCP = SocketKind(location: .workload, use: .streams)
 }
 
-/// Events that the thread reports to the event loop.
+/// An event that the namespace thread reports to the event loop.
 enum NamespaceEvent: Sendable {
-    /// The namespaces' sockets can be had once `network` has come. Its descriptors belong to the thread,
-    /// but for the TAP's, which is given here, as a published socket is, and a kept one.
+    /// A message from the launcher. Sockets in the namespaces are available once `network` has arrived. The thread keeps the
+    /// namespace descriptors; `tap` carries the TAP device, or a published or retained socket.
     case message(LauncherMessage, tap: Int32?)
-    /// The launcher is gone.
+    /// The launcher has exited.
     case launcherEnded
     case clockStepped
-    /// Refusals of the workload's connections are told from now on, by `dialsRefused`.
+    /// From now on, the kernel's refusals of the workload's connections are reported with `dialsRefused`.
     case seesRefusedDials
     case dialsRefused([RefusedDial])
-    /// Connections and datagrams of the workload that found no listener, and wait for `SidecarMessage.goOn`.
+    /// The workload's connection attempts and datagrams that found no listener. The kernel queues them until `SidecarMessage.goOn`.
     case dialsHeld([HeldPacket])
-    /// Packets in W, which wait for `SidecarMessage.verdict`.
+    /// Packets that the kernel has queued in the workload's namespace until `SidecarMessage.verdict`.
     case packetsHeld([HeldPacket])
     case failed(String)
 }
@@ -63,9 +62,11 @@ final class NamespaceThread: Sendable {
     private let stock = SocketPool()
     private let report: @Sendable (NamespaceEvent) -> Void
 
+    /// Creates the object without starting any thread.
+    ///
     /// - Parameters:
-    ///   - launcher: the SEQPACKET socket.
-    ///   - report: called on the new thread.
+    ///   - launcher: the SEQPACKET socket to the launcher.
+    ///   - report: called with each event, on the new thread.
     init(launcher: Int32, range: MeshRange = .original, report: @escaping @Sendable (NamespaceEvent) -> Void)
     {
         self.launcher = launcher
@@ -73,7 +74,9 @@ final class NamespaceThread: Sendable {
         self.report = report
     }
 
-    /// - Parameter hasNetwork: false where there are no namespaces to enter.
+    /// Starts the first thread.
+    ///
+    /// - Parameter hasNetwork: false if there are no namespaces to enter.
     /// - Parameter sharesNetwork: whether the program is in this process's own network namespace.
     func start(hasNetwork: Bool = true, sharesNetwork: Bool = false) throws(SystemError) {
         if sharesNetwork { stock.open(keepingReady: false) }
@@ -83,10 +86,10 @@ final class NamespaceThread: Sendable {
         }
     }
 
-    /// A blank, non-blocking socket, which the caller owns.
+    /// Returns an unbound, non-blocking socket from the pool. The caller takes ownership.
     func take(_ kind: SocketKind) throws(SystemError) -> Int32 { try stock.take(kind) }
 
-    // MARK: On the thread
+    // MARK: Running on the namespace threads
 
     private func run(in first: SocketKind.Location?) {
         let clock = mesh_clock_step_descriptor()
@@ -97,7 +100,8 @@ final class NamespaceThread: Sendable {
                 return report(.failed("\(SystemError("poll"))"))
             }
             if sources[2].isReady, stepped(clock) { report(.clockStepped) }
-            // The refusals come first, because a refused program may have exited, and the launcher's message then ends the sidecar.
+            // Report refusals before launcher messages, because a refused program may have exited, and the launcher's message
+            // then stops the sidecar.
             if sources[5].isReady, sources[5].descriptor >= 0 {
                 report(.dialsRefused(RefusalReader.next(sources[5].descriptor)))
             }
@@ -115,7 +119,7 @@ final class NamespaceThread: Sendable {
         }
     }
 
-    /// The second thread.
+    /// The main loop of the second thread, which enters `namespace` and keeps its socket pool filled.
     private func serve(_ location: SocketKind.Location, in namespace: Int32) {
         guard enter(location, namespace) else { return }
         var sources = [Poll.Source.input(stock.requests(location))]
@@ -131,7 +135,7 @@ final class NamespaceThread: Sendable {
     /// Moves the calling thread into the namespace permanently.
     private func enter(_ location: SocketKind.Location, _ namespace: Int32) -> Bool {
         let result = mesh_enter_namespace(namespace, Int32(MESH_NEW_NETWORK))
-        // The error's text is made only on failure, since it would cost each launch a millisecond.
+        // Build the error only on failure, because doing so would add a millisecond to every launch.
         let failure = result == 0 ? nil : SystemError("setns(\(location))")
         close(namespace)
         Confinement.stayInNamespace()
@@ -139,7 +143,7 @@ final class NamespaceThread: Sendable {
         return failure == nil
     }
 
-    /// False when nothing more will come.
+    /// Receives and reports one message from the launcher. Returns false once the launcher's socket has closed.
     private func receive(_ location: inout SocketKind.Location?, _ sources: inout [Poll.Source]) -> Bool {
         var descriptors = [Int32](repeating: -1, count: 4)
         var count = 0
@@ -174,10 +178,10 @@ final class NamespaceThread: Sendable {
         return true
     }
 
-    /// Takes the namespaces' descriptors: W, M (veth only), and last the TAP, where there is one.
+    /// Enters the network namespaces. `descriptors` holds the workload's namespace, the mesh-side one (veth only), and the TAP, if any.
     ///
-    /// - Parameter refusals: gets the socket of `RefusalReader`, which has to exist before the program starts.
-    /// - Returns: where this thread is from now on.
+    /// - Parameter refusals: set to the socket of `RefusalReader`, which must exist before the program starts.
+    /// - Returns: the namespace that this thread is now in.
     private func adopt(
         _ descriptors: [Int32], _ network: SidecarNetwork, _ refusals: inout Int32
     ) throws(SystemError) -> SocketKind.Location {
@@ -192,7 +196,7 @@ final class NamespaceThread: Sendable {
             refusals = RefusalReader.open(range)
             if refusals >= 0 { report(.seesRefusedDials) }
         }
-        // While this thread still has the right to enter, which the other one inherits.
+        // Start the second thread now, so that it inherits the capability to enter namespaces before this thread drops it.
         if hasMesh { try startThread(named: "mesh-workload") { self.serve(.workload, in: workload) } }
         let location = hasMesh ? SocketKind.Location.mesh : .workload
         guard enter(location, hasMesh ? descriptors[1] : workload) else {
@@ -208,7 +212,7 @@ final class NamespaceThread: Sendable {
     }
 }
 
-/// Makes sockets in the namespace that its caller's thread is in.
+/// Creates sockets in the calling thread's network namespace.
 private enum SocketMaker {
     static func make(_ kind: SocketKind) throws(SystemError) -> Int32 {
         if kind.use == .diagnosis || kind.use == .packets {
@@ -229,8 +233,8 @@ private enum SocketMaker {
         return descriptor
     }
 
-    /// Options that every use of such a socket wants, set here and not in the path of a connection.
-    /// Accepted sockets inherit them from their listener.
+    /// Sets the options that every socket of this kind needs, in advance, to keep them out of the connection path. Accepted
+    /// sockets inherit them.
     private static func prepare(_ descriptor: Int32, _ kind: SocketKind) {
         switch kind.use {
         case .streams, .marked:
@@ -238,15 +242,15 @@ private enum SocketMaker {
                 Socket.set(.transparent, on: descriptor)
             }
             Socket.set(.noDelay, on: descriptor)
-            // A delivery may come from a port whose last connection is in TIME_WAIT.
+            // Allow address reuse, because a delivery may use a source port whose previous connection is in TIME_WAIT.
             Socket.set(.reuseAddress, on: descriptor)
-            // Or from a port on which its caller listens, too, so that there is a listener for it here.
+            // Allow port reuse, because a delivery's source port may also have a listener here, if the caller serves that port.
             if kind.use == .streams { Socket.set(.general(SO_REUSEPORT), on: descriptor) }
             Socket.set(.bindAddressNoPort, on: descriptor)
             Socket.set(.urgentInline, on: descriptor)
         case .datagrams, .errors, .diagnosis, .packets: break
         }
-        // An address that a local route makes ours isn't one of a device, and couldn't be bound else.
+        // Allow binding IPv6 addresses that are local only through a route and aren't assigned to a device.
         if kind.isIPv6 { Socket.set(.ipv6FreeBind, on: descriptor) }
     }
 }
@@ -258,21 +262,21 @@ extension Socket.Option {
     static var transparent: Self { .ip(19) }
 }
 
-/// The blank sockets, shared by the thread that makes them and the event loop that takes them.
+/// The pool of unbound sockets, shared by the threads that create them and the event loop that takes them.
 ///
-/// `@unchecked Sendable`: every stored property but the bells is touched under `lock` only, and those are
-/// never changed.
+/// `@unchecked Sendable`: all stored properties are accessed only under `lock`, except the wakeup pipes, which are immutable.
 private final class SocketPool: @unchecked Sendable {
     private let mesh = WakeupPipe()
     private let workload = WakeupPipe()
     private let lock = ThreadLock()
     private var sockets: [SocketKind: [Int32]] = [:]
-    /// How many of a kind to keep. A kind enters at its first use, and its level doubles each time half of it is taken.
+    /// The target pool size for each kind. A kind is added on first use, and its target doubles whenever half of its sockets have
+    /// been taken.
     private var levels: [SocketKind: Int] = [:]
     private var failures: [SocketKind: SystemError] = [:]
     private var opened = false
 
-    /// A pair of sockets: one end becomes readable when a byte is written to the other.
+    /// A socket pair for waking a thread: `hearing` becomes readable when a byte is written to `ringing`.
     private struct WakeupPipe {
         let hearing: Int32
         let ringing: Int32
@@ -284,10 +288,10 @@ private final class SocketPool: @unchecked Sendable {
 
     private func bell(_ location: SocketKind.Location) -> WakeupPipe { location == .mesh ? mesh : workload }
 
-    /// Becomes readable when the thread of that namespace should look at the stock.
+    /// Returns the descriptor that becomes readable when the thread of that namespace should refill the pool.
     func requests(_ location: SocketKind.Location) -> Int32 { bell(location).hearing }
 
-    /// - Parameter keepingReady: sockets in M for TCP, before the first is asked for.
+    /// Enables the pool. If `keepingReady` is true, mesh-side TCP sockets are created before the first request.
     func open(keepingReady: Bool) {
         lock.withLock {
             opened = true
@@ -327,7 +331,7 @@ private final class SocketPool: @unchecked Sendable {
         while read(requests(location), &bytes, bytes.count) > 0 {}
     }
 
-    /// Makes what is missing, without the lock while it is in the kernel.
+    /// Creates sockets until the pool reaches its targets. The lock isn't held during system calls.
     func refill(_ location: SocketKind.Location) {
         while let kind = lock.withLock({ opened ? lowest(location) : nil }) {
             do {
@@ -346,7 +350,7 @@ private final class SocketPool: @unchecked Sendable {
         }
     }
 
-    /// An empty kind before any other, since the event loop may be waiting for it.
+    /// Returns the kind below its target that has the fewest sockets, because the event loop may be waiting for an empty kind.
     private func lowest(_ location: SocketKind.Location) -> SocketKind? {
         var best: (kind: SocketKind, count: Int)?
         for (kind, level) in levels where kind.location == location {

@@ -1,5 +1,5 @@
-// Connections of the workload that found no listener, on the `veth` datapath: there the kernel refuses them
-// by itself, and says so to nobody but the workload.
+// Observes the workload's refused connections on the `veth` datapath, where the kernel itself refuses those without a listener
+// and notifies only the workload.
 
 import CLinuxShims
 import Glibc
@@ -7,13 +7,14 @@ import Workloads
 
 enum RefusalReader {
     private static let batch: Int = 64
-    /// More packets than the socket's buffer holds. The limit keeps a flood of refusals from blocking the thread.
+    /// The maximum number of reads per call, so that a flood of refusals can't block the thread. It exceeds the capacity of the
+    /// socket's buffer.
     private static let readsMaximum: Int = 1_024
 
-    /// Returns a socket that gets the refusals in the calling thread's network namespace, or -1 without packet sockets.
+    /// Returns a packet socket that receives the refusals in the calling thread's network namespace, or -1 if that isn't supported.
     static func open(_ range: MeshRange) -> Int32 { mesh_refused_dials(range.first) }
 
-    /// The new refusals, each once. The kernel drops those that come faster than they are read.
+    /// Returns the new refusals, without duplicates. The kernel drops any that arrive faster than they are read.
     static func next(_ socket: Int32) -> [RefusedDial] {
         var dials: [RefusedDial] = []
         var bytes = [UInt8](repeating: 0, count: 128)

@@ -3,10 +3,10 @@ import Primitives
 import SidecarLogic
 import Workloads
 
-/// Delays the program's start until its callees' ports are known.
+/// Delays the program's start until the ports of the workloads that it calls are known.
 final class CalleeWait {
     private let driver: Driver
-    /// When the callees became the only reason to delay the program.
+    /// When the sidecar became ready except for waiting for its callees.
     private var waitingSince: NIODeadline?
     private var deadlineTimer: Scheduled<Void>?
 
@@ -36,7 +36,7 @@ final class CalleeWait {
         return true
     }
 
-    /// Checks again after each input, since any input may end the wait.
+    /// Reevaluates readiness. Called after each input, because any input may end the wait.
     func recheck() {
         guard driver.stage == .starting, let timer = deadlineTimer else { return }
         timer.cancel()
@@ -46,8 +46,8 @@ final class CalleeWait {
 }
 
 extension Limits {
-    /// How long a program's start waits for the announcements of callees, and for sessions with those
-    /// announced.
+    /// How long a program's start waits for its callees to be announced. `calleeMeetingTimeout` is the wait for sessions with
+    /// announced callees.
     static let calleeAnnouncementTimeout = MonotonicTime.Duration.milliseconds(20)
     static let calleeMeetingTimeout = MonotonicTime.Duration.milliseconds(500)
 }

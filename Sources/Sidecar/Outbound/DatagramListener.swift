@@ -1,4 +1,4 @@
-// The workload's way out by UDP: one socket a virtual address and port, and the associations on it.
+// The workload's outbound UDP: one socket per virtual IP and port, and the associations that use it.
 
 import Glibc
 import Identity
@@ -9,28 +9,28 @@ import SidecarProtocol
 import SystemIO
 import Transport
 
-/// Datagrams to one endpoint of a peer, from any port of the workload. Bound to the endpoint, so that
-/// answers come from where the questions went.
+/// Receives the datagrams that the workload sends to one endpoint of a peer. The socket is bound to that endpoint, so that
+/// replies come from the address that the workload sent to.
 final class DatagramListener: ChannelInboundHandler {
     typealias InboundIn = AddressedEnvelope<ByteBuffer>
 
     let endpoint: Endpoint
     private unowned let owner: any DatagramOwner
-    /// Writes answers as frames, on `slirp`, where there is no socket.
+    /// Writes replies through the TAP device with `slirp`, where there is no socket; otherwise nil.
     private let answers: (([UInt8], Endpoint) -> Void)?
     private var context: ChannelHandlerContext?
     private var associations: [Endpoint: OutboundAssociation] = [:]
-    /// Associations that were open when the endpoint was withdrawn. They only receive answers.
+    /// The associations that were open when the endpoint was withdrawn. They can now only receive replies.
     private var draining: Set<FlowHandle> = []
-    /// Sources whose association was just cut; what they send is dropped until then.
+    /// The sources whose association was just denied, each with the time until which its datagrams are dropped.
     private var silenced: [Endpoint: MonotonicTime] = [:]
     private var isClosed = false
-    /// Associations with another port of this callee, to which it answered from here. Their datagrams go on
-    /// the streams that they have.
+    /// Guest associations: those opened to another port of this callee, which then replied from this one. Their datagrams use
+    /// their existing streams.
     private var guests: [Endpoint: OutboundAssociation] = [:]
-    /// False where only guests may send here.
+    /// Whether the callee serves this port. If false, only the associations in `guests` may send here.
     var isServed = true
-    /// Answers to guests that came before the socket was NIO's.
+    /// The replies to guest associations that arrived before NIO had registered the socket.
     private var early: [AddressedEnvelope<ByteBuffer>] = []
 
     init(
@@ -41,11 +41,11 @@ final class DatagramListener: ChannelInboundHandler {
         self.answers = answers
     }
 
-    /// The kernel takes datagrams for the endpoint when this returns.
+    /// Binds the socket. The kernel accepts datagrams for the endpoint as soon as this returns.
     func open(_ sockets: NamespaceThread, on loop: any EventLoop) throws(SystemError) {
         let kind = SocketKind(location: .mesh, use: .datagrams, isIPv6: endpoint.address.isV6)
         let socket = try sockets.take(kind)
-        // The peer may send from this very port (`CallerPorts`).
+        // Allow address reuse, because a delivery socket may be bound to the same port if the peer also sends from it (`CallerPorts`).
         Socket.set(.reuseAddress, on: socket)
         let code = Socket.bind(socket, to: endpoint)
         guard code == 0 else {
@@ -70,14 +70,14 @@ final class DatagramListener: ChannelInboundHandler {
             .whenFailure { _ in }
     }
 
-    /// Closes the socket at once, so the kernel answers new datagrams with "port unreachable". See also `withdraw()`.
+    /// Closes the socket immediately, so that the kernel answers new datagrams with "port unreachable". See also `withdraw()`.
     func close() {
         isClosed = true
         context?.close(promise: nil)
     }
 
-    /// Stops serving, and closes after the open associations have ended. A callee's withdrawal travels through
-    /// the nodes, so it can arrive before the callee's last answers.
+    /// Stops accepting new associations, and closes once the open ones have ended. A callee's withdrawal travels through the
+    /// nodes, so it can arrive before the callee's last replies.
     func withdraw() {
         isServed = false
         draining.formUnion(associations.values.map(\.handle))
@@ -117,7 +117,7 @@ final class DatagramListener: ChannelInboundHandler {
         owner.associationBegan(association, source: source, destination: endpoint)
     }
 
-    /// An ICMP error for an answer that its receiver didn't wait for.
+    /// Ignores errors, such as an ICMP error for a reply that the workload no longer waited for.
     func errorCaught(context: ChannelHandlerContext, error: any Error) {}
 
     // MARK: Associations
@@ -165,20 +165,20 @@ final class DatagramListener: ChannelInboundHandler {
 
 /// The owner of UDP associations.
 protocol DatagramOwner: FlowOwner {
-    /// Nil where a limit is reached.
+    /// Creates and registers an association with `make`. Returns nil if a limit has been reached.
     func newAssociation<Made: WorkloadFlow>(_ make: (FlowHandle) -> Made) -> Made?
     func associationBegan(_ association: OutboundAssociation, source: Endpoint, destination: Endpoint)
-    /// For a callee that answers from an endpoint that may not have been dialled: the listener there, or a new one for guests
-    /// alone.
+    /// Returns the listener for an endpoint from which a callee has replied, although the workload may never have sent to it. If
+    /// none exists, creates one that serves only such replies.
     func listener(forGuestsAt endpoint: Endpoint) -> DatagramListener?
     func removeListener(_ listener: DatagramListener)
-    /// Takes a datagram for an endpoint that isn't served, and refuses it unless the callee has just opened the port.
+    /// Queues a datagram for an endpoint that isn't served, then refuses it unless the callee has just opened the port.
     func holdUnserved(_ bytes: ByteBuffer, from source: Endpoint, to destination: Endpoint)
-    /// Tells the workload that nothing takes what it sent from `source` to `destination`.
+    /// Sends the workload an ICMP port unreachable error for its datagram from `source` to `destination`.
     func sendPortUnreachable(source: Endpoint, destination: Endpoint)
 }
 
-/// The workload's datagrams from one port to one peer's port.
+/// A UDP association from one port of the workload to one port of a peer.
 final class OutboundAssociation: Association {
     let handle: FlowHandle
     private let source: Endpoint
@@ -188,9 +188,9 @@ final class OutboundAssociation: Association {
     private var link: (any StreamLink)?
     private var stream = StreamID(number: 0)
     private var held: [ByteBuffer] = []
-    /// Listeners for the callee's other ports that have answered.
+    /// The listeners for the callee's other ports that have replied, keyed by port.
     private var others: [UInt16: DatagramListener] = [:]
-    /// Where answers come from at the moment; nil where there is no room for one more port.
+    /// The listener through which replies are currently delivered, or nil if the limit on replying ports has been reached.
     private var answering: DatagramListener?
     private(set) var lastUse = MonotonicTime.current()
     private var isOver = false
@@ -213,7 +213,7 @@ final class OutboundAssociation: Association {
             return link.writeDatagram(bytes, on: stream, port: others.isEmpty ? nil : port)
         }
         if held.count == Limits.waitingDatagramsMaximum { held.removeFirst() }
-        // A copy, since a slice would keep the whole buffer of the read.
+        // Copy the bytes, because a slice would retain the whole read buffer.
         held.append(ByteBuffer(bytes: bytes.readableBytesView))
     }
 
@@ -277,10 +277,10 @@ final class OutboundAssociation: Association {
         owner.flowEnded(self, reason)
     }
 
-    /// After a decision, what the source sends in the next second is dropped: it would only be decided
+    /// Closes the association. After a denial, the source's datagrams are dropped for a second, because they would only be denied
     /// again.
     private func close(_ reason: CloseReason) {
-        // The link doesn't complete a read whose last frame has ended the stream.
+        // Flush explicitly, because the link doesn't call `receiveComplete` if the last frame of a read closed the stream.
         receiveComplete()
         isOver = true
         link = nil
@@ -297,7 +297,7 @@ final class OutboundAssociation: Association {
 }
 
 extension CloseReason {
-    /// Whether asking again at once would be answered the same.
+    /// Whether an immediate retry would fail for the same reason.
     fileprivate var isDecision: Bool {
         switch self {
         case .policy, .expiry, .revocation, .lease, .limit, .protocolError, .untrusted, .lock, .freshness,

@@ -7,8 +7,8 @@ import SystemIO
 import Transport
 import Workloads
 
-/// Listens at peers' VIPs for the workload's dials. A dial that finds no listener is held while its callee is
-/// asked.
+/// Listens on peers' virtual IPs for the workload's outgoing connections (dials). A dial that finds no listener is held while its
+/// callee is queried.
 final class DialInterceptor {
     private let driver: Driver
     private(set) lazy var meshListeners = MeshListeners(sockets: driver.sockets, loop: driver.loop) {
@@ -19,16 +19,16 @@ final class DialInterceptor {
         [unowned self] in
         driver.router.acceptOutbound($0, local: $1, remote: $2)
     }
-    /// The workload's dials that found no listener, held until their callee has been asked.
+    /// The release closures of the connection attempts that found no listener, held until their callee has been queried.
     private var heldDials: [HeldDialID: () -> Void] = [:]
     private var lastHeldDial: UInt64 = 0
-    /// Whether the kernel holds such dials in M.
+    /// Whether the kernel queues connection attempts that find no listener in the mesh-side namespace.
     private var kernelHoldsDials = false
 
     init(_ driver: Driver) { self.driver = driver }
 
     func listen(_ address: IPAddress, _ port: ServicePort) {
-        // A gateway has no network.
+        // A gateway has no workload network to listen in.
         guard let network = driver.network else { return }
         if Endpoint(address, port.port) == driver.range.state {
             driver.replica.start()
@@ -66,8 +66,9 @@ final class DialInterceptor {
         listeners.stopAccepting()
     }
 
-    /// - Parameter release: called once, when there is a listener or the callee has none. The code that holds the dial checks
-    ///   which.
+    /// Holds a connection attempt while its callee is queried.
+    ///
+    /// - Parameter release: called once, when a listener exists or the callee has none. The closure must check which.
     func hold(_ dial: RefusedDial, release: @escaping () -> Void) {
         guard heldDials.count < Limits.heldDialsMaximum, driver.stage != .stopping else { return release() }
         lastHeldDial += 1
@@ -78,7 +79,7 @@ final class DialInterceptor {
 
     func releaseDial(_ id: HeldDialID) { heldDials.removeValue(forKey: id)?() }
 
-    /// Handles dials that the kernel has queued on `veth`.
+    /// Handles the connection attempts that the kernel has queued on the `veth` datapath.
     func handleHeld(_ dials: [HeldPacket]) {
         for packet in dials {
             guard let dial = RefusedDial(sent: packet.bytes) else {
@@ -89,8 +90,8 @@ final class DialInterceptor {
         }
     }
 
-    /// Decides on the packets that the kernel queues in W on both datapaths: pings, multicast, and dials to
-    /// the workload's own address.
+    /// Passes or drops the packets that the kernel queues in the workload's namespace on both datapaths: pings, multicast, and
+    /// connections to the workload's own address.
     func filter(_ packets: [HeldPacket]) {
         for packet in packets {
             var passes = true
@@ -108,8 +109,8 @@ final class DialInterceptor {
         }
     }
 
-    /// Handles dials that the kernel has refused. If the kernel can't hold dials, the callee is still asked,
-    /// so that a retry can succeed.
+    /// Handles connection attempts that the kernel has refused. If the kernel can't queue them, the callee is still queried so
+    /// that a retry can succeed.
     func handleRefused(_ dials: [RefusedDial]) {
         for dial in dials {
             driver.feed(.dialRefused(dial))

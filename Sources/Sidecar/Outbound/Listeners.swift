@@ -1,4 +1,4 @@
-// The workload's way out: listeners on its peers' virtual addresses.
+// Listens on peers' virtual IPs for the workload's outgoing TCP connections.
 
 import Glibc
 import Identity
@@ -7,15 +7,14 @@ import Primitives
 import SystemIO
 import Transport
 
-/// The TCP listeners, one for each virtual address and port, never a wildcard: a port without one is the
-/// kernel's own "connection refused".
+/// The TCP listeners, one for each virtual IP and port. No wildcard is used, so the kernel itself refuses connections to other ports.
 final class Listeners {
     private let sockets: MeshListeners
     private let events: SocketEvents
     private let accepted: (Int32, _ local: Endpoint, _ remote: Endpoint) -> Void
     private var open: [Endpoint: Listener] = [:]
 
-    /// - Parameter accepted: takes a connection over, non-blocking.
+    /// Creates an empty set of listeners. `accepted` is called with each new non-blocking connection, and takes ownership of it.
     init(
         events: SocketEvents, sockets: MeshListeners,
         accepted: @escaping (Int32, _ local: Endpoint, _ remote: Endpoint) -> Void
@@ -25,7 +24,7 @@ final class Listeners {
         self.accepted = accepted
     }
 
-    /// The kernel accepts connections for `endpoint` when this returns.
+    /// Starts listening at `endpoint`. The kernel accepts connections as soon as this returns.
     func listen(_ endpoint: Endpoint) throws(SystemError) {
         guard open[endpoint] == nil else { return }
         let socket = try sockets.open(endpoint)
@@ -38,12 +37,12 @@ final class Listeners {
         open[endpoint] = listener
     }
 
-    /// New connections are refused when this returns; those accepted stay.
+    /// Stops listening at `endpoint`. New connections are refused as soon as this returns; accepted ones stay open.
     func unlisten(_ endpoint: Endpoint) {
         if let listener = open.removeValue(forKey: endpoint) { end(listener) }
     }
 
-    /// New connections wait in the kernel's queues.
+    /// Stops accepting on all listeners without closing them, so that new connections wait in the listen backlogs.
     func stopAccepting() { for listener in open.values { listener.end() } }
 
     private func end(_ listener: Listener) {
@@ -59,9 +58,9 @@ private final class Listener: SocketHandler {
     private let accepted: (Int32, _ local: Endpoint, _ remote: Endpoint) -> Void
     private var isOpen = true
 
-    /// Flows that go on have their turn after so many new ones.
+    /// The maximum number of connections to accept per event, so that existing flows get a turn.
     private static let batch = 64
-    /// While the process, or the host, has no descriptor left.
+    /// How long to pause accepting when the process or the host has run out of descriptors.
     private static let pause = TimeAmount.milliseconds(10)
 
     init(
@@ -89,7 +88,7 @@ private final class Listener: SocketHandler {
         }
     }
 
-    /// The connections stay in the kernel's queue.
+    /// Briefly stops accepting. New connections wait in the listen backlog meanwhile.
     private func rest() {
         events.unwatch(socket)
         events.later(Listener.pause) { [self] in
@@ -97,7 +96,7 @@ private final class Listener: SocketHandler {
         }
     }
 
-    /// The socket must be unwatched explicitly, since the launcher has it open, too.
+    /// Stops polling the socket. Closing it wouldn't remove it from epoll, because the launcher also has it open.
     func end() {
         isOpen = false
         events.unwatch(socket)

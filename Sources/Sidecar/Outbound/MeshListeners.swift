@@ -1,5 +1,5 @@
-// Sockets of M that wait for the workload's calls, and outlive this process: the launcher keeps each, so that what comes
-// while there is no sidecar waits for the next one in place of being refused.
+// The sockets in the mesh-side network namespace that listen for the workload's outgoing connections. The launcher holds a copy
+// of each, so that connections made while no sidecar is running wait for the next one instead of being refused.
 
 import Glibc
 import Identity
@@ -16,21 +16,21 @@ final class MeshListeners {
     private var isKeeping = false
     private var isLeftOpen = false
     private var open: [String: Int32] = [:]
-    /// Sockets of an earlier sidecar that haven't been asked for.
+    /// The sockets inherited from the previous sidecar that haven't been claimed by `open` yet.
     private var left: [String: Int32] = [:]
 
     private static let backlog: Int32 = 4096
-    /// The time within which callees usually report where they listen.
+    /// How long unclaimed inherited sockets stay open. Callees usually report their ports within this time.
     private static let timeout = TimeAmount.seconds(5)
 
-    /// - Parameter tell: says something to the launcher.
+    /// Creates an empty set of listeners. `tell` sends a message with descriptors to the launcher.
     init(sockets: NamespaceThread, loop: any EventLoop, tell: @escaping (SidecarMessage, [Int32]) -> Void) {
         self.sockets = sockets
         self.loop = loop
         self.tell = tell
     }
 
-    /// Bound to `endpoint`, and listening where it is for connections. The caller closes it by `close`.
+    /// Returns a socket bound to `endpoint`, which is listening if it is a TCP socket. Release it with `close`.
     func open(_ endpoint: Endpoint, _ use: SocketKind.Use = .streams) throws(SystemError) -> Int32 {
         let name = MeshListeners.name(endpoint, use)
         let socket: Int32
@@ -50,7 +50,7 @@ final class MeshListeners {
         return socket
     }
 
-    /// Connections are refused when this returns, whoever else has the socket.
+    /// Shuts down the listener at `endpoint`, so that connections are refused immediately even if another process holds the socket.
     func close(_ endpoint: Endpoint) {
         let name = MeshListeners.name(endpoint, .streams)
         if let socket = open.removeValue(forKey: name) { end(name, socket) }
@@ -63,19 +63,19 @@ final class MeshListeners {
         if isKeeping { tell(.release(name), []) }
     }
 
-    // MARK: The launcher
+    // MARK: Retaining sockets in the launcher
 
-    /// The launcher has said that it keeps sockets.
+    /// Sends the launcher all current and future sockets. Called once it has reported that it can retain them.
     func beginKeeping() {
         guard !isKeeping else { return }
         isKeeping = true
         for (name, socket) in open { tell(.keep(name), [socket]) }
     }
 
-    /// From now on no socket is closed: the next sidecar gets them, with the connections that wait there.
+    /// Leaves all sockets open from now on, so that the next sidecar inherits them along with their pending connections.
     func leaveOpen() { isLeftOpen = true }
 
-    /// Takes the socket that the previous sidecar had under this name.
+    /// Stores a socket that the previous sidecar had registered under `name`.
     func take(_ name: String, _ socket: Int32?) {
         guard let socket else { return }
         if left.isEmpty {

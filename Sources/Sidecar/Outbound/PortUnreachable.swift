@@ -6,9 +6,9 @@ import Primitives
 import SystemIO
 import Transport
 
-/// The message that the kernel of `source`'s side takes for an answer to a datagram of its own.
+/// An ICMP error that the workload's kernel accepts as the response to a datagram sent from `source`.
 struct PortUnreachable {
-    /// The refused datagram's addresses, of one family.
+    /// The source and destination of the refused datagram, which have the same address family.
     private let source: Endpoint
     private let destination: Endpoint
 
@@ -18,8 +18,8 @@ struct PortUnreachable {
         self.destination = destination
     }
 
-    /// Type, code and checksum, an unused word; then the refused datagram's IP header and its first 8
-    /// bytes. Receivers look at addresses, ports and the checksums of ICMP and, where it has one, of IP.
+    /// Returns the ICMP message: type, code, checksum and an unused word, followed by the refused datagram's IP header and first
+    /// 8 bytes. Receivers check the addresses, the ports, and the ICMP and (for IPv4) IP checksums.
     func encoded() -> [UInt8] {
         let addresses = source.address.bytes + destination.address.bytes
         let ports = [source.port, destination.port].flatMap {
@@ -27,7 +27,8 @@ struct PortUnreachable {
         }
         let udp = ports + [0, 8, 0, 0]
         if source.address.isV6 {
-            // Version, length of what follows, UDP, hop limit. The kernel adds this ICMP's checksum.
+            // The IPv6 header holds the version, payload length, next header (UDP) and hop limit. The kernel computes the ICMPv6
+            // checksum.
             return [1, 4, 0, 0, 0, 0, 0, 0] + [0x60, 0, 0, 0, 0, 8, 17, 64] + addresses + udp
         }
         var ip: [UInt8] = [0x45, 0, 0, 28, 0, 0, 0x40, 0, 64, 17, 0, 0] + addresses
@@ -37,14 +38,14 @@ struct PortUnreachable {
         return message
     }
 
-    /// - Parameter socket: a raw ICMP socket of the mesh side's namespace and of the addresses' family.
+    /// Sends the message on `socket`, a raw ICMP socket of the matching address family in the mesh-side network namespace.
     func send(on socket: Int32) {
         let message = encoded()
         let receiver = Endpoint(source.address, 0)
         Socket.sendDatagram(message, by: socket, to: receiver)
     }
 
-    /// The Internet checksum (RFC 1071) over an even number of bytes.
+    /// Writes the Internet checksum (RFC 1071) of `bytes`, whose length must be even, at `offset`.
     private static func writeChecksum(into bytes: inout [UInt8], at offset: Int) {
         var sum: UInt32 = 0
         for index in stride(from: 0, to: bytes.count, by: 2) {

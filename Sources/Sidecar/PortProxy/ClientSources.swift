@@ -1,14 +1,15 @@
-// The source address by which the program sees an outside client, whether it came by the program's own port or by a gateway.
+// Chooses the source address that the program sees for an outside client, whether it arrived at the program's own published port
+// or through a gateway.
 
 import Identity
 import Primitives
 import Synchronization
 import Workloads
 
-/// The table that the port proxy's thread and the event loop share.
+/// A thread-safe table of the addresses that represent outside clients, shared by the port proxy's thread and the event loop.
 final class SharedSubstituteAddresses: Sendable {
     private let table = Mutex(SubstituteAddresses())
-    /// False below a launcher of an earlier release.
+    /// Whether the workload's network has routes for IPv6 substitute addresses. Launchers of earlier releases don't create them.
     fileprivate let hasRoutesOfIPv6 = Atomic(false)
 
     func adopt(launcherLevel: UInt64) {
@@ -27,21 +28,21 @@ struct ClientSources {
     let ownV6: IPAddress?
     let substitutes: SharedSubstituteAddresses
 
-    /// Whether the workload can see a client by the address that it has.
+    /// Returns whether the workload can see `client` at its real address instead of a substitute.
     func isSeenAsItself(_ client: Endpoint) -> Bool {
-        // The workload would take an address of the mesh's ranges for a peer's.
+        // Exclude addresses in the mesh's virtual IP ranges, which the workload would mistake for a peer's.
         isVeth && client.address.isIPv4 && !client.address.isOfHostAlone
             && ![MeshRange.original, MeshRange(containing: own?.v4 ?? 0)].contains(
                 MeshRange(containing: client.address.v4 ?? 0))
     }
 
-    /// Nil where there is no such way for this client.
+    /// Returns the addresses with which to deliver `client` over `route`, or nil if that route isn't available for it.
     func way(for client: Endpoint, by route: PortProxyRoute, to port: UInt16) -> WorkloadRoute? {
         switch route {
         case .client:
             guard isSeenAsItself(client) else { return nil }
             var way = WorkloadRoute.own(PortProxyAddress.v4, from: client, to: port)
-            // A workload that was started without published ports lacks that address.
+            // The route is optional, because a workload that was started without published ports lacks the port proxy's address.
             way.isOptional = true
             return way
         case .standIn:
@@ -56,7 +57,7 @@ struct ClientSources {
         }
     }
 
-    /// The source must not be ::1 if that can be avoided, because programs trust that address.
+    /// Returns a route to an IPv6 `address` of the workload. Avoids ::1 as the source if possible, because programs trust that address.
     private func way(for client: Endpoint, toV6 address: IPAddress, _ port: UInt16) -> WorkloadRoute {
         guard substitutes.hasRoutesOfIPv6.load(ordering: .relaxed) else {
             return .local(address, from: Endpoint(address, 0), to: port)

@@ -8,7 +8,7 @@ import SystemIO
 import Transport
 
 extension PortProxy {
-    // MARK: Bytes
+    // MARK: Forwarding data
 
     func changed(
         _ connection: UnsafeMutablePointer<PortProxyConnection>, _ descriptor: Int32, _ events: UInt32
@@ -29,7 +29,7 @@ extension PortProxy {
                 let number: UInt64 = connection.pointee.number
                 joined(connection)
                 guard connection.pointee.number == number else { return }
-                // This event reported the socket's readiness, and it won't be reported again.
+                // Read now, because edge-triggered epoll won't report this event's input again.
                 _ = move(connection, isFromClient: false, isToTheEnd: true)
             }
             return
@@ -48,7 +48,7 @@ extension PortProxy {
         }
     }
 
-    /// Sends the buffered bytes, and then the other side's new input. False: the connection is over.
+    /// Sends one side's buffered data, then forwards more input from the other side. Returns false if the connection has ended.
     func flush(_ connection: UnsafeMutablePointer<PortProxyConnection>, toClient: Bool) -> Bool {
         if connection.pointee[unsent: toClient].isEmpty { return true }
         let socket: Int32 = connection.pointee[socket: toClient]
@@ -59,14 +59,14 @@ extension PortProxy {
         return move(connection, isFromClient: !toClient, isToTheEnd: true)
     }
 
-    /// Forwards one side's input. False: the connection is over.
+    /// Forwards one side's input to the other. Returns false if the connection has ended.
     ///
-    /// - Parameter isToTheEnd: a read that wasn't filled may have more, or an end, behind it.
+    /// - Parameter isToTheEnd: whether to keep reading after a short read, because more data or an EOF may follow.
     func move(
         _ connection: UnsafeMutablePointer<PortProxyConnection>, isFromClient: Bool, isToTheEnd: Bool
     ) -> Bool {
         guard connection.pointee.stage == .open else { return false }
-        // Each of a bulk stream's events would add one more turn to every round.
+        // Skip a side that is already queued for another turn, or each event of a bulk stream would queue it again.
         guard !connection.pointee[isQueued: isFromClient], !connection.pointee[hasEnded: isFromClient] else {
             return true
         }

@@ -1,4 +1,4 @@
-// Clients as they come, and their connections to the workload.
+// Accepts outside clients, and connects them to the workload.
 
 import CLinuxShims
 import Glibc
@@ -45,7 +45,7 @@ extension PortProxy {
         return PortShares(maximum: connectionsMaximum).hasRoom(own: listeners[index].load.count, all: all)
     }
 
-    /// Further clients stay in the kernel's queue until some connections have ended.
+    /// Pauses accepting on a full listener. New clients wait in the listen backlog until some connections have closed.
     private func stopAccepting(_ index: Int) {
         listeners[index].isFull = true
         _ = mesh_epoll_want(epoll, listeners[index].descriptor, 0, 1)
@@ -97,7 +97,7 @@ extension PortProxy {
         handOver(connection, by: line)
     }
 
-    /// The event loop carries the connections that lead to a callee.
+    /// Passes a connection that is forwarded to another workload to the event loop, which handles it as a flow.
     private func handOver(_ connection: UnsafeMutablePointer<PortProxyConnection>, by line: Publication) {
         let socket = connection.pointee.client
         if line.expectsHeader { _ = mesh_epoll_want(epoll, socket, 0, 1) }
@@ -110,7 +110,7 @@ extension PortProxy {
         spare.append(connection)
     }
 
-    /// The PROXY protocol header that tells the program of its client; empty for none.
+    /// Returns the PROXY protocol header that identifies the client to the program, or an empty array if none is configured.
     private func header(of connection: UnsafeMutablePointer<PortProxyConnection>) -> [UInt8] {
         guard let kind = line(of: connection)?.header, kind != .none else { return [] }
         let server = Socket.localEndpoint(of: connection.pointee.client) ?? connection.pointee.source
@@ -137,7 +137,7 @@ extension PortProxy {
         }
     }
 
-    // MARK: The workload's side
+    // MARK: Connecting to the workload
 
     func dial(_ connection: UnsafeMutablePointer<PortProxyConnection>) {
         var route: PortProxyRoute? = connection.pointee.route
@@ -154,7 +154,8 @@ extension PortProxy {
         refusedByProgram(connection)
     }
 
-    /// Returns 0 or an errno; the socket is there where it is 0, EISCONN, EINPROGRESS or EALREADY.
+    /// Starts connecting to the workload over `route`, and returns 0 or an errno. The socket is stored for 0, EISCONN,
+    /// EINPROGRESS and EALREADY.
     func connect(_ connection: UnsafeMutablePointer<PortProxyConnection>, by route: PortProxyRoute) -> Int32 {
         guard let way = ways.way(for: connection.pointee.source, by: route, to: target(of: connection)),
             let socket = try? sockets.take(way.kind)
@@ -222,7 +223,8 @@ extension PortProxy {
             _ = fail(connection, isClient: false, error: errno)
             return
         }
-        // epoll reports pending input at once. A client that sent a PROXY header is registered already, so it is read here.
+        // Registering with epoll reports pending input immediately. A client that sent a PROXY header is already registered, so
+        // read from it here.
         _ = mesh_epoll_want(epoll, connection.pointee.workload, PortProxy.both, 0)
         if mesh_epoll_want(epoll, connection.pointee.client, PortProxy.both, 0) != 0 {
             _ = move(connection, isFromClient: true, isToTheEnd: true)

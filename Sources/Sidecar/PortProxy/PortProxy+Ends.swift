@@ -1,4 +1,4 @@
-// How the connections of outside clients end: by a FIN, by a reset after the last bytes, or after the program's exit.
+// Closes outside clients' connections: with a FIN, with a reset after the remaining data, or after the program has exited.
 
 import CLinuxShims
 import Glibc
@@ -8,7 +8,7 @@ import SidecarProtocol
 import SystemIO
 
 extension PortProxy {
-    /// Passes one side's FIN on. The other direction stays open. Returns false if the connection is over.
+    /// Forwards one side's FIN, leaving the other direction open. Returns false if both directions are now closed.
     func ended(_ connection: UnsafeMutablePointer<PortProxyConnection>, isClient: Bool) -> Bool {
         connection.pointee[hasEnded: isClient] = true
         let sink: Int32 = connection.pointee[socket: !isClient]
@@ -16,7 +16,7 @@ extension PortProxy {
             Socket.finish(sink)
             return true
         }
-        // The close sends the FIN.
+        // Disable the reset, so that closing the socket sends a FIN.
         Socket.resetOnClose(sink, false)
         end(connection, .finished, isReset: false)
         return false
@@ -24,9 +24,9 @@ extension PortProxy {
 
     // MARK: Resets
 
-    /// Handles the reset of one side. The other side gets the remaining bytes first. Always returns false.
+    /// Handles a reset from one side, which is forwarded after the remaining data. Always returns false.
     ///
-    /// - Parameter error: the errno that was taken from the socket, or 0.
+    /// - Parameter error: the errno that was read from the socket, or 0.
     func fail(_ connection: UnsafeMutablePointer<PortProxyConnection>, isClient: Bool, error: Int32) -> Bool {
         connection.pointee.stage = .resetting
         resets.append(
@@ -37,7 +37,7 @@ extension PortProxy {
         return false
     }
 
-    /// Resets each connection whose last bytes were acknowledged, or have stalled.
+    /// Resets each connection whose remaining data has been acknowledged or has stalled.
     func continueResets(at now: MonotonicTime) {
         var pending: [PendingReset] = []
         swap(&pending, &resets)
@@ -59,7 +59,8 @@ extension PortProxy {
         }
     }
 
-    /// The failed socket may hold megabytes, so it is read only as fast as the other side takes them. Returns false if that side has failed.
+    /// Forwards the data left in the failed socket, which may be megabytes, as fast as the other side accepts it. Returns false
+    /// if that side has failed too.
     private func forwardRemainder(of reset: inout PendingReset) -> Bool {
         let connection: UnsafeMutablePointer<PortProxyConnection> = reset.connection
         let source: Int32 = connection.pointee[socket: !reset.isToClient]
@@ -97,18 +98,18 @@ extension PortProxy {
         }
     }
 
-    /// Closes the connections whose clients have been sent everything, and returns what the others have left.
+    /// Closes the connections whose clients have been sent all data, and returns the backlog of the rest.
     func finishDelivered() -> DrainBacklog {
         let backlog: DrainBacklog? = ask { [self] in
             var backlog = DrainBacklog()
             forEachConnection { backlog += finishIfDelivered($0) }
             return backlog
         }
-        // A thread that doesn't answer may hold anything.
+        // If the thread doesn't respond, assume that it still holds data.
         return backlog ?? DrainBacklog(connections: 1, bytes: 1)
     }
 
-    /// Resets and reports the connections that are left.
+    /// Resets and reports all remaining connections.
     func resetAll() { _ = ask { [self] in forEachConnection { end($0, .shutdown, isReset: true) } } }
 
     private func finishIfDelivered(_ connection: UnsafeMutablePointer<PortProxyConnection>) -> DrainBacklog {
@@ -117,7 +118,7 @@ extension PortProxy {
             return DrainBacklog()
         }
         let isOpen: Bool = connection.pointee.stage == .open
-        // The program's FIN may have arrived after the last events.
+        // Read once more, because the program's FIN may have arrived after the last epoll events.
         if isOpen { _ = move(connection, isFromClient: false, isToTheEnd: true) }
         guard connection.pointee.number != 0 else { return DrainBacklog() }
         let hasEnded: Bool = connection.pointee.hasWorkloadEnded
@@ -132,14 +133,14 @@ extension PortProxy {
     }
 }
 
-/// A connection that is reset once one side has the other's last bytes.
+/// A connection that will be reset once the surviving side has received the failed side's remaining data.
 struct PendingReset {
     let connection: UnsafeMutablePointer<PortProxyConnection>
     let number: UInt64
     let isToClient: Bool
-    /// The errno that was taken from the failed socket, or 0.
+    /// The errno that was read from the failed socket, or 0.
     let error: Int32
-    /// Whether the failed socket may still have bytes or a FIN to pass on.
+    /// Whether the failed socket may still have data or a FIN to forward.
     var hasInput: Bool
     var deadline: ProgressDeadline
 }

@@ -1,4 +1,4 @@
-// Outside clients of an HTTP port pass through the HTTP process, like peers.
+// The port proxy's interface to the HTTP process, through which outside clients of an HTTP port pass just like peers.
 
 import CLinuxShims
 import Identity
@@ -9,7 +9,7 @@ import Workloads
 
 struct PortProxyHTTP: Sendable {
     enum Event: Sendable {
-        /// The receiver owns the sockets: the other end of a pair, and the connection to the program.
+        /// A client has connected to an HTTP port. The receiver takes ownership of `socket` (one end of a loopback pair) and `program`.
         case connected(UInt64, client: Endpoint, target: UInt16, socket: Int32, program: Int32)
         case cut(UInt64)
     }
@@ -24,7 +24,7 @@ extension PortProxy {
     /// Replaces the connection to an HTTP port with one to the HTTP process. Returns false if the client must be refused.
     func interceptHTTP(_ connection: UnsafeMutablePointer<PortProxyConnection>) -> Bool {
         guard let http else { return true }
-        // A reload may have changed the line since the dial, so the socket says which port was reached.
+        // Get the port from the socket, because a reload may have changed the `publish` entry since connecting.
         guard
             let target = Socket.peerEndpoint(of: connection.pointee.workload)?.port
                 ?? line(of: connection)?.target
@@ -47,7 +47,7 @@ extension PortProxy {
         return true
     }
 
-    /// Resets a client whose request has lost its rule. Called on the event loop.
+    /// Resets a client whose request is no longer authorized. Called on the event loop.
     func revoke(_ number: UInt64) { post { [self] in revoked.insert(number) } }
 
     func resetRevoked() {

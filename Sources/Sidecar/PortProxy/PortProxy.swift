@@ -1,4 +1,4 @@
-// Clients from outside the mesh, on their way to the workload: a thread and an epoll of their own.
+// Forwards clients from outside the mesh to the workload, using a dedicated thread and epoll instance.
 //
 // Theory of operation
 //
@@ -6,15 +6,16 @@
 //                                            ▲                                        │
 //                     SidecarCore ── PortProxyRules                       PortProxyReport ──────┘──▶ SidecarCore ──▶ records
 //
-//   The event loop carries the mesh's flows, and thousands of outside clients mustn't stand in their way. So the port proxy decides
-//   by a value that the core has made beforehand, moves the bytes itself, and tells the core in batches. `epoch` counts
-//   the values: before it moves a byte the thread compares it, and where there is a newer one it takes that first, and
-//   ends every connection that is no longer allowed.
+//   The event loop carries the mesh's flows, which thousands of outside clients must not delay. So the port proxy authorizes
+//   clients with rules that the core has precomputed, forwards the data itself, and reports to the core in batches. `epoch` is
+//   the version of the rules. The thread checks it before forwarding data; if it has changed, the thread first adopts the new
+//   rules and closes every connection that is no longer allowed.
 //
-//   A connection to a port that leads to a callee is only accepted and decided here. The event loop carries it as a flow.
+//   A connection to a port that forwards to another workload is only accepted and authorized here. The event loop then carries it
+//   as a flow.
 //
-//   Descriptors are asked for once (edge-triggered). So whoever stops before a socket is empty must come back by itself:
-//   `again`, or the other side's readiness to take more.
+//   Sockets are registered once, edge-triggered. So code that stops reading before a socket is empty must arrange to resume,
+//   either through `again` or when the other side becomes writable.
 
 import CLinuxShims
 import Glibc
@@ -28,20 +29,20 @@ import SystemIO
 import Transport
 import Workloads
 
-/// `@unchecked Sendable`: what is shared is under `lock` or atomic; everything else belongs to the thread.
+/// `@unchecked Sendable`: shared state is atomic or protected by `lock`, and all other state is confined to the proxy's thread.
 final class PortProxy: @unchecked Sendable {
     struct Listener {
         var descriptor: Int32
         var isStream: Bool
         var isOpen = false
-        /// Which entry of the rules it serves; nil for none.
+        /// The index of the entry in `rules` that this listener serves, or nil if there is none.
         var entry: Int?
-        /// The routes that last reached the workload, from clients' own addresses and from stand-in addresses.
+        /// The routes that last reached the workload, for clients seen at their real address and at a substitute address.
         var route = PortProxyRoute.client
         var standInRoute = PortProxyRoute.standIn
         var hasBeenReached = false
         let load = PortLoad()
-        /// The port has its share of the connections, and more wait in the kernel's queue.
+        /// Whether the port has reached its share of the connection limit, so that new clients wait in the listen backlog.
         var isFull = false
     }
 
@@ -53,48 +54,48 @@ final class PortProxy: @unchecked Sendable {
     let log: @Sendable (String) -> Void
     let connectionsMaximum: Int
 
-    // MARK: The thread's state
+    // MARK: State confined to the proxy thread
 
     let epoll: Int32
     let sockets: NamespaceThread
     let isVeth: Bool
-    /// Whether the program is the server of sites, which listens for datagrams at `PortProxyAddress` and on its loopback.
+    /// Whether the program is mesh's HTTPS site server, which receives datagrams at `PortProxyAddress` and on its loopback.
     let servesSites: Bool
-    /// Nil if the workload has no HTTP port.
+    /// The interface to the HTTP process, or nil if the workload has no HTTP port.
     let http: PortProxyHTTP?
-    /// The numbers of the connections that `resetRevoked` ends.
+    /// The numbers of the connections that `resetRevoked` will reset.
     var revoked: Set<UInt64> = []
     var rules = PortProxyRules()
     private var seenEpoch: UInt64 = 0
     var listeners: [Listener] = []
-    /// The listeners are the next sidecar's.
+    /// Whether accepting has stopped permanently, because the listeners now belong to the next sidecar.
     private var hasStopped = false
     let substitutes: SharedSubstituteAddresses
     var reports: [PortProxyReport] = []
     var arrivals: [PortProxyArrival] = []
-    /// Until then a refusal means that the program is still starting.
+    /// The time until which refused connections are retried, because the program may still be starting.
     var timeout = MonotonicTime(nanoseconds: .max)
     var byDescriptor: UnsafeMutablePointer<UnsafeMutablePointer<PortProxyConnection>?>
     let descriptorsMaximum: Int
-    /// No connection has a higher descriptor.
+    /// An upper bound on the descriptors in `byDescriptor`.
     var highestDescriptor = 0
     var spare: [UnsafeMutablePointer<PortProxyConnection>] = []
     var lastNumber: UInt64 = 0
     var again: [(UnsafeMutablePointer<PortProxyConnection>, UInt64, isFromClient: Bool)] = []
-    /// Connections whose program isn't there yet.
+    /// The connections that are waiting for the program to start listening.
     var waiting: [(UnsafeMutablePointer<PortProxyConnection>, UInt64)] = []
     var awaitingHeader: [(UnsafeMutablePointer<PortProxyConnection>, UInt64)] = []
     var resets: [PendingReset] = []
     var nextFullWarning = MonotonicTime(nanoseconds: 0)
-    /// Clients that were refused since the last rules; one record each.
+    /// The clients that were refused since the rules last changed, so that each is recorded only once.
     var refused: Set<IPAddress> = []
     lazy var datagrams = PortProxyDatagrams(self)
     let scratch = UnsafeMutableRawBufferPointer.allocate(byteCount: PortProxy.scratchBytes, alignment: 64)
 
     static let scratchBytes = 128 << 10
-    /// EPOLLIN, EPOLLOUT, EPOLLRDHUP, EPOLLET and urgent data.
+    /// The epoll event mask for a connection: EPOLLIN, EPOLLOUT, EPOLLRDHUP, EPOLLET and urgent data.
     static let both: UInt32 = 1 | 4 | 0x2000 | 1 << 31 | SocketEvents.urgent
-    /// After these events a short read isn't the last one.
+    /// The epoll events after which a short read doesn't mean that the socket is drained.
     static let readsUntilEmpty: UInt32 = SocketEvents.ended | SocketEvents.urgent
 
     init(
@@ -116,22 +117,22 @@ final class PortProxy: @unchecked Sendable {
         tell = report
         self.log = log
         self.descriptorsMaximum = descriptorsMaximum
-        // A connection takes two descriptors, and half of all descriptors are left to the mesh's flows.
+        // Each connection uses two descriptors, and half of all descriptors are reserved for the mesh's flows.
         connectionsMaximum = min(Limits.portProxyConnectionsMaximum, max(64, descriptorsMaximum / 4))
-        // Zero is nil, and pages that are never written take no memory.
+        // Use calloc: zeroed memory reads as nil, and pages that are never written use no memory.
         byDescriptor = calloc(descriptorsMaximum, MemoryLayout<UnsafeRawPointer>.stride)
             .bindMemory(to: UnsafeMutablePointer<PortProxyConnection>?.self, capacity: descriptorsMaximum)
         _ = mesh_epoll_want(epoll, pipe.0, UInt32(MESH_READY_IN), 0)
         try startThread(named: "mesh-door", stackBytes: 512 << 10) { self.run() }
     }
 
-    // MARK: From the event loop
+    // MARK: Called from the event loop
 
-    /// Applies `rules` from now on, to connected clients too.
+    /// Applies `rules` to new and existing clients.
     ///
     /// - Parameters:
-    ///   - sockets: one for each of their entries; -1 where it couldn't be opened.
-    ///   - unused: sockets that the port proxy is to close.
+    ///   - sockets: one for each entry in `rules`, or -1 if it couldn't be opened.
+    ///   - unused: sockets that the port proxy should close.
     func use(_ rules: PortProxyRules, _ sockets: [Int32], closing unused: [Int32] = []) {
         epoch.add(1, ordering: .releasing)
         post { [self] in
@@ -143,7 +144,7 @@ final class PortProxy: @unchecked Sendable {
         }
     }
 
-    /// New clients wait in the kernel's queues; connected ones stay.
+    /// Stops accepting. New clients wait in the listen backlogs, and connected ones are unaffected.
     func stopAccepting() {
         post { [self] in
             hasStopped = true
@@ -157,7 +158,7 @@ final class PortProxy: @unchecked Sendable {
 
     func programRuns(timeout: MonotonicTime) { post { [self] in self.timeout = timeout } }
 
-    /// The clients that are connected to the own program at this moment.
+    /// Returns a report for each client that is currently connected to the local program.
     func look() -> [PortProxyReport] {
         let reports: [PortProxyReport]? = ask { [self] in
             var clients: [PortProxyReport] = []
@@ -170,7 +171,7 @@ final class PortProxy: @unchecked Sendable {
         return reports ?? []
     }
 
-    /// Runs `work` on the thread, and waits until its reports are on their way. Returns nil if the thread takes too long.
+    /// Runs `work` on the proxy thread, and blocks until it has finished and its reports have been sent. Returns nil on timeout.
     func ask<Value>(_ work: @escaping () -> Value) -> Value? {
         let answer = Answer<Value>()
         post { [self] in
@@ -181,7 +182,7 @@ final class PortProxy: @unchecked Sendable {
         return answer.take()
     }
 
-    /// The thread's answer to a caller that waits for it.
+    /// A value that the proxy thread passes to a blocked caller.
     private final class Answer<Value>: @unchecked Sendable {
         private let lock = ThreadLock()
         private var value: Value?
@@ -204,7 +205,7 @@ final class PortProxy: @unchecked Sendable {
         _ = Glibc.write(pipe.1, [0], 1)
     }
 
-    // MARK: The thread
+    // MARK: The proxy thread's loop
 
     func run() {
         var ready = [mesh_readiness](repeating: mesh_readiness(), count: 256)
@@ -250,7 +251,7 @@ final class PortProxy: @unchecked Sendable {
         }
     }
 
-    /// `body` may end the connection.
+    /// Calls `body` for each connection. `body` may close the connection.
     func forEachConnection(_ body: (UnsafeMutablePointer<PortProxyConnection>) -> Void) {
         for descriptor in 0..<highestDescriptor + 1 {
             guard let connection = byDescriptor[descriptor], Int(connection.pointee.client) == descriptor
@@ -295,7 +296,7 @@ final class PortProxy: @unchecked Sendable {
         datagrams.decideAgain()
     }
 
-    /// Nobody else takes connections of a port that is published no more, so they are refused by the kernel.
+    /// Starts or stops a listener. A TCP port that is no longer published is shut down, so that the kernel refuses its connections.
     func listen(_ index: Int, _ isWanted: Bool) {
         let socket = listeners[index]
         guard socket.isOpen != isWanted, !hasStopped else { return }
@@ -315,12 +316,12 @@ final class PortProxy: @unchecked Sendable {
 
     func decision(of connection: UnsafeMutablePointer<PortProxyConnection>) -> Decision {
         guard let entry = listeners[connection.pointee.listener].entry else { return .unpublished }
-        // The proxy was admitted; the client behind it is judged once the header names it.
+        // Until the PROXY header identifies the real client, only the port's overall decision applies.
         if connection.pointee.stage == .awaitingHeader { return rules.entries[entry].decision }
         return rules.decision(entry, client: connection.pointee.source.address)
     }
 
-    /// Does the work that can't wait for an event.
+    /// Performs the work that no epoll event triggers: queued transfers, connection retries and timeouts.
     func goOn() {
         let moves = again
         again.removeAll(keepingCapacity: true)
@@ -348,7 +349,7 @@ final class PortProxy: @unchecked Sendable {
         acceptAgain()
     }
 
-    // MARK: The end
+    // MARK: Closing and reporting
 
     func end(_ connection: UnsafeMutablePointer<PortProxyConnection>, _ reason: CloseReason, isReset: Bool) {
         if connection.pointee.hasReachedProgram { note(.closed(reason), connection) }
@@ -375,7 +376,7 @@ final class PortProxy: @unchecked Sendable {
             report(event, connection, rule: rule, since: event == .opened ? nil : MonotonicTime.current()))
     }
 
-    /// - Parameter now: nil where it has just begun.
+    /// Returns a report about a connection. `now` is used to compute its duration, and is nil if it has just opened.
     private func report(
         _ event: PortProxyReport.Event, _ connection: UnsafeMutablePointer<PortProxyConnection>,
         rule: String? = nil,
@@ -391,7 +392,7 @@ final class PortProxy: @unchecked Sendable {
 }
 
 extension IPAddress {
-    /// Whether the address always means the local host: no other network namespace can have it.
+    /// Whether this is a loopback or unspecified address, which always refers to the local network namespace.
     var isOfHostAlone: Bool {
         guard let number = v4 else { return high == 0 && low <= 1 }
         return number >> 24 == 127 || number >> 24 == 0
@@ -399,6 +400,6 @@ extension IPAddress {
 }
 
 extension Limits {
-    /// Connections from outside the mesh at once; more wait in the kernel's queue.
+    /// The maximum number of concurrent connections from outside the mesh. Further clients wait in the listen backlog.
     package static let portProxyConnectionsMaximum = 16_384
 }

@@ -1,5 +1,5 @@
-// An outside client and its connection to the workload: plain memory, so that the port proxy moves bytes without counting
-// references.
+// An outside client's connection and its counterpart to the workload. Stored in manually managed memory, so that forwarding
+// involves no reference counting.
 
 import Glibc
 import Identity
@@ -11,14 +11,14 @@ struct PortProxyConnection {
     enum Stage {
         /// The client must first send its PROXY protocol header.
         case awaitingHeader
-        /// The workload hasn't answered yet.
+        /// The connection to the workload isn't established yet.
         case connecting
         case open
         /// The client or the workload has reset the connection, and the other side is getting its last bytes.
         case resetting
     }
 
-    /// Tells it from an earlier connection in the same memory.
+    /// A unique number that distinguishes this connection from earlier ones stored in the same memory.
     var number: UInt64
     var listener: Int
     var client: Int32
@@ -27,10 +27,10 @@ struct PortProxyConnection {
     var source: Endpoint
     var stage: Stage
     var route = PortProxyRoute.client
-    /// Bytes that the workload, or the client, hasn't taken yet.
+    /// The data that hasn't been sent to the workload, or to the client, yet.
     var toWorkload = PortProxyBuffer()
     var toClient = PortProxyBuffer()
-    /// Whether that side has used up its turn, and waits in `PortProxy.again` for the next.
+    /// Whether the client or workload side has used up its turn, and is queued in `PortProxy.again`.
     var isClientQueued = false
     var isWorkloadQueued = false
     var hasClientEnded = false
@@ -56,7 +56,7 @@ struct PortProxyConnection {
 
     subscript(socket isClient: Bool) -> Int32 { isClient ? client : workload }
 
-    /// The bytes that wait for that side.
+    /// The data that is waiting to be sent to the client if `isClient` is true, or else to the workload.
     subscript(unsent isClient: Bool) -> PortProxyBuffer {
         get { isClient ? toClient : toWorkload }
         set { if isClient { toClient = newValue } else { toWorkload = newValue } }
@@ -73,7 +73,7 @@ struct PortProxyConnection {
     }
 }
 
-/// How many connections a published port has. The event loop counts down those that it was handed.
+/// The connection count of a published port. The event loop decrements it for the connections that were handed to it.
 final class PortLoad: Sendable {
     private let connections = Atomic(0)
 
@@ -82,33 +82,33 @@ final class PortLoad: Sendable {
     func add(_ number: Int) { connections.add(number, ordering: .relaxed) }
 }
 
-/// A client's connection that leads to a callee, on its way to the event loop.
+/// A client's connection that the port proxy passes to the event loop, because it is forwarded to another workload.
 struct PortProxyArrival: Sendable {
     let socket: Int32
     let client: Endpoint
     let line: Publication
-    /// The PROXY protocol header; empty for none.
+    /// The PROXY protocol header to send first, or an empty array.
     let header: [UInt8]
     let load: PortLoad
 }
 
 /// The source and destination addresses by which a client reaches the workload, in the order in which they are tried.
 enum PortProxyRoute: UInt8, CaseIterable {
-    /// From the client's own address, on `veth`.
+    /// From the client's real address. Available only on the `veth` datapath.
     case client
-    /// From a stand-in address to the workload's own.
+    /// From a substitute address that represents the client, to the workload's own address.
     case standIn
-    /// From a stand-in address to 127.0.0.1, for programs that listen there alone.
+    /// From a substitute address to 127.0.0.1, for programs that listen only there.
     case loopback
-    /// To ::1, for programs that know IPv6 alone.
+    /// To ::1, for programs that listen only on IPv6.
     case loopbackV6
-    /// To the workload's own IPv6 address, for such programs if they are bound to eth0.
+    /// To the workload's own IPv6 address, for IPv6-only programs that are bound to eth0.
     case ownV6
 
     var next: PortProxyRoute? { PortProxyRoute(rawValue: rawValue + 1) }
 }
 
-/// Bytes that wait for a socket: few connections ever have any.
+/// A buffer of data that a socket couldn't accept yet. Few connections ever need one.
 struct PortProxyBuffer {
     private var bytes: UnsafeMutableRawPointer?
     private var start = 0
@@ -116,7 +116,7 @@ struct PortProxyBuffer {
 
     var isEmpty: Bool { start == end }
     var count: Int { end - start }
-    /// Valid until the buffer changes.
+    /// The unsent bytes. The pointer is valid until the buffer is modified.
     var pending: UnsafeRawBufferPointer {
         UnsafeRawBufferPointer(start: bytes.map { $0 + start }, count: count)
     }
@@ -130,7 +130,7 @@ struct PortProxyBuffer {
         (bytes, end, start) = (grown, count + more.count, 0)
     }
 
-    /// Sends what there is. False with errno: the socket has failed.
+    /// Sends as much buffered data as the socket accepts. Returns false with errno set if the socket has failed.
     mutating func send(to socket: Int32) -> Bool {
         while let bytes, start < end {
             let sent = Glibc.send(socket, bytes + start, end - start, Int32(MSG_NOSIGNAL))

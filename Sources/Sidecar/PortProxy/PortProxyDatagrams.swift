@@ -1,4 +1,4 @@
-// UDP from outside the mesh: each client has a socket in the workload's network, from which the program sees it.
+// Forwards UDP from outside the mesh. Each client gets its own socket in the workload's network, whose address the program sees.
 
 import CLinuxShims
 import Glibc
@@ -9,7 +9,7 @@ import SystemIO
 import Transport
 import Workloads
 
-/// Belongs to the port proxy's thread.
+/// The UDP associations of outside clients. Must be used only on the port proxy's thread.
 final class PortProxyDatagrams {
     private struct Key: Hashable {
         var listener: Int
@@ -21,14 +21,14 @@ final class PortProxyDatagrams {
         let port: ServicePort
         let rule: String
         let since: MonotonicTime
-        /// Where answers go, and from which address of the host.
+        /// The client's address, and the host address from which replies are sent.
         var ends: mesh_datagram_ends
-        /// Nil after the current route was refused, or couldn't be opened.
+        /// The socket and destination of the current route, or nil if the route was refused or couldn't be opened.
         var delivery: (socket: DeliverySocket, destination: Endpoint)?
         var route = PortProxyRoute.standIn
-        /// Whether the program has answered by the current route.
+        /// Whether the program has replied over the current route.
         var isAnswered = false
-        /// Whether a record says that nothing listens. Each client gets at most one.
+        /// Whether a "nothing listens" record has been written. Each client gets at most one.
         var isRefusalRecorded = false
         var lastUse: MonotonicTime
         var sent: UInt64 = 0
@@ -81,7 +81,8 @@ final class PortProxyDatagrams {
         }
     }
 
-    /// Tries each route at most once, starting with the current one, since the program may start to listen at any time.
+    /// Sends a datagram to the program, trying each route at most once. Starts with the current route, because the program may
+    /// begin listening at any time.
     private func deliver(_ association: Association, _ bytes: UnsafeRawPointer, _ count: Int) {
         let isComplete: Bool = association.route == firstRoute(for: association.key.client)
         for _ in PortProxyRoute.allCases {
@@ -100,7 +101,8 @@ final class PortProxyDatagrams {
         }
     }
 
-    /// The host's socket takes every datagram, so the client gets no ICMP error, and only this record shows the cause.
+    /// Records that nothing is listening. This is the only evidence, because the host's socket accepts every datagram and the
+    /// client gets no ICMP error.
     private func recordRefusal(of association: Association) {
         guard !exchange(&association.isRefusalRecorded, with: true) else { return }
         portProxy.reports.append(
@@ -109,7 +111,7 @@ final class PortProxyDatagrams {
                 rule: "nothing listens at \(association.port.port)/udp"))
     }
 
-    /// Forwards the program's answers.
+    /// Forwards the program's replies on `descriptor` to the client.
     func answer(_ descriptor: Int32, hasError: Bool = false) {
         guard let association = bySocket[descriptor], let (socket, destination) = association.delivery else {
             return
@@ -124,7 +126,7 @@ final class PortProxyDatagrams {
                     portProxy.listeners[association.key.listener].descriptor, portProxy.scratch.baseAddress,
                     count,
                     &association.ends)
-            // The host has no socket for answers from other ports.
+            // Drop replies from other ports, because the host has no socket from which to send them.
             case .datagram: continue
             case .refused: return leaveRoute(association)
             case .nothing:
@@ -134,7 +136,7 @@ final class PortProxyDatagrams {
         }
     }
 
-    /// Forwards the exited program's last answers, and ends every association.
+    /// Forwards the exited program's last replies, then closes every association.
     func endAll() {
         for descriptor in Array(bySocket.keys) { answer(descriptor) }
         for association in Array(associations.values) { end(association, .shutdown) }
@@ -180,7 +182,7 @@ final class PortProxyDatagrams {
         return portProxy.ways.isSeenAsItself(client) ? .client : .loopback
     }
 
-    /// Nothing listens at the end of the current route. A route that has worked before starts the search again.
+    /// Advances to the next route after a refusal. If the refused route had worked before, the search restarts from the first.
     private func leaveRoute(_ association: Association) {
         let next: PortProxyRoute? = association.isAnswered ? nil : association.route.next
         association.route = next ?? firstRoute(for: association.key.client)

@@ -5,7 +5,7 @@ import Transport
 import Workloads
 
 extension FlowRecord {
-    /// The record's members, as lines of a records file and `GET /flows` show them.
+    /// Writes the record's JSON members, as used in record files and by `GET /flows`.
     func write(to json: inout JSONWriter) {
         json.member("time", time.rfc3339)
         json.member("event", event.rawValue)
@@ -14,7 +14,7 @@ extension FlowRecord {
         json.member("protocol", port.protocol.description)
         json.member("port", UInt64(port.port))
         json.member("src") { source.write(to: &$0) }
-        // A name outside the mesh has no address yet, and stands for one.
+        // For a destination outside the mesh that hasn't been resolved, the name is written in place of the address.
         let name = destination.identity.isEmpty ? attempt?.name : nil
         json.member("dst") { destination.write(to: &$0, name: name) }
         json.member("verdict", isAllowed ? "allow" : "deny")

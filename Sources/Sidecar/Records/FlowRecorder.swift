@@ -11,13 +11,13 @@ import Workloads
 final class FlowRecorder {
     let writer: RecordWriter
     private(set) var metrics = FlowMetrics()
-    /// Nil if no collector is configured.
+    /// The exporter of trace spans, or nil if no collector is configured.
     private(set) var spans: SpanExporter?
     private let workload: WorkloadName
     private let instance: InstanceID
     private let loop: any EventLoop
     private let logger: Logger
-    /// Set by `watchPressure`. The record writer's thread reports through it.
+    /// The handler set by `watchPressure`, through which the record writer's thread reports backpressure.
     private let onPressure: NIOLoopBoundBox<((Bool) -> Void)?>
 
     init(

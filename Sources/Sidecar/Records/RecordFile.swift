@@ -1,4 +1,4 @@
-// An instance's records file: its lines, their chain and signatures, and its older files.
+// Writes an instance's flow record file, with its hash chain, signatures and rotation.
 
 import CLinuxShims
 import Glibc
@@ -9,23 +9,23 @@ import SystemIO
 import Transport
 import Workloads
 
-/// An instance's records file, with its chain of hashes and its older files.
+/// An instance's flow record file, with its hash chain and rotated files.
 ///
-/// Each line ends in `chain`, the BLAKE2b-256 of the line up to that member, keyed with the line before's
-/// `chain` (32 zero bytes for the first): a line that is changed, or taken out, breaks every one after it.
+/// Each line ends with `chain`: the BLAKE2b-256 of the line up to that member, keyed with the previous line's `chain` (32 zero
+/// bytes for the first). Changing or removing a line invalidates all later lines.
 struct RecordFile {
     /// The result of a write.
     struct Outcome {
-        /// Records, from the first on, that are in the file.
+        /// The number of records, counted from the first, that were written.
         var written = 0
-        /// Lines that were written: signatures and gaps too.
+        /// The number of lines written, including signatures and gap markers.
         var lines = 0
         var signatures = 0
         var isGapWritten = false
         var areRemovalsWritten = false
-        /// Whether a full file was put beside the older ones.
+        /// Whether the file became full and was rotated.
         var hasRotated = false
-        /// Why the rest isn't there.
+        /// The error that prevented the remaining records from being written.
         var failure: SystemError?
     }
 
@@ -35,15 +35,15 @@ struct RecordFile {
     private var size = 0
     private var chain = [UInt8](repeating: 0, count: 32)
 
-    /// - Parameter fileBytes: what one file holds.
+    /// Creates a writer for the file at `path`, which is rotated when it reaches `fileBytes`.
     init(path: String, fileBytes: Int = Limits.recordFileBytesMaximum) {
         self.path = path
         self.fileBytes = fileBytes
     }
 
-    /// Writes the records, then the gap and what was removed of others' records, and the signatures that are due between and after them.
+    /// Writes the records, then the gap marker and the notes about removed records, adding any signatures that are due.
     ///
-    /// - Parameter isLast: whether the sidecar ends, which the last signature says.
+    /// - Parameter isLast: whether the sidecar is exiting, which the final signature states.
     mutating func write(
         _ records: [FlowRecord], gap: RecordGap? = nil, removals: [RecordRemoval] = [],
         signer: inout RecordSigner, isLast: Bool = false, at now: Now
@@ -65,7 +65,7 @@ struct RecordFile {
         descriptor = -1
     }
 
-    /// Writes as many records as belong into the file that is open, with one call.
+    /// Writes as many records as fit in the current file, with a single system call.
     private mutating func writeBatch(
         _ records: ArraySlice<FlowRecord>, _ gap: RecordGap?, _ removals: [RecordRemoval],
         _ signer: inout RecordSigner, isLast: Bool, at now: Now, _ outcome: inout Outcome
@@ -86,7 +86,7 @@ struct RecordFile {
         }
         if isAll { for removal in removals { lines.add(removal) } }
         let isFull = size + lines.bytes.count >= fileBytes
-        // The oldest file is about to be removed: its last hash lets the lines after it be verified.
+        // Record the last hash of the oldest file, which rotation is about to delete, so that the lines after it can still be verified.
         if isFull, let end = RecordFile.chain(ofOlder: "\(path).\(Limits.recordFilesMaximum - 1)") {
             lines.add(cutAfter: end)
         }
@@ -111,7 +111,7 @@ struct RecordFile {
         let written = bytes.withUnsafeBytes { Glibc.write(descriptor, $0.baseAddress, $0.count) }
         guard written == bytes.count else {
             let failure = SystemError("write(\(path))", code: written < 0 ? errno : ENOSPC)
-            // Half a line would spoil the file for its readers.
+            // Truncate the partial write, because half a line would corrupt the file for readers.
             ftruncate(descriptor, off_t(size))
             throw failure
         }
@@ -128,7 +128,7 @@ struct RecordFile {
         let file = open(path, O_RDWR | O_CREAT | O_APPEND | O_CLOEXEC, 0o600)
         guard file >= 0 else { throw SystemError("open(\(path))") }
         descriptor = file
-        // The lock keeps others from removing the file.
+        // Lock the file, so that other sidecars' cleanup doesn't delete it.
         flock(file, LOCK_SH | LOCK_NB)
         size = max(0, Int(lseek(file, 0, SEEK_END)))
         if size == 0 {
@@ -136,12 +136,12 @@ struct RecordFile {
         } else {
             let end = RecordFile.end(of: file, size: size)
             chain = end.chain ?? chain
-            // A torn line stays, as a line of its own, and the chain goes on from the line before it.
+            // Terminate a partially written line and leave it in place. The hash chain continues from the line before it.
             if end.isTorn, Glibc.write(file, "\n", 1) == 1 { size += 1 }
         }
     }
 
-    /// `PATH` becomes `PATH.1`, and so on; the oldest goes.
+    /// Renames `PATH` to `PATH.1` and so on, overwriting the oldest file.
     private mutating func rotate() {
         close()
         for number in stride(from: Limits.recordFilesMaximum - 1, to: 0, by: -1) {
@@ -161,7 +161,7 @@ struct RecordFile {
         }
     }
 
-    /// Where an earlier incarnation of the sidecar left off, when the full file was just rotated.
+    /// Returns the last chain hash in a rotated file, such as one that a previous sidecar left just after rotating.
     private static func chain(ofOlder path: String) -> [UInt8]? {
         let file = open(path, O_RDONLY | O_CLOEXEC)
         guard file >= 0 else { return nil }
@@ -169,8 +169,7 @@ struct RecordFile {
         return end(of: file, size: max(0, Int(lseek(file, 0, SEEK_END)))).chain
     }
 
-    /// The chain of the last line that is whole, and whether a part of one follows it, as after a machine
-    /// that lost its power.
+    /// Returns the chain hash of the last complete line, and whether a partial line follows it, as after a power failure.
     private static func end(of file: Int32, size: Int) -> (chain: [UInt8]?, isTorn: Bool) {
         let wanted = min(size, tailBytes)
         var bytes = [UInt8](repeating: 0, count: wanted)
@@ -185,6 +184,6 @@ struct RecordFile {
         return (chain?.count == 32 ? chain : nil, isTorn)
     }
 
-    /// Longer than two lines.
+    /// How much of a file's end is read to find its last line. This exceeds the length of two lines.
     private static let tailBytes = 65_536
 }

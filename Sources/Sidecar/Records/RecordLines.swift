@@ -1,4 +1,4 @@
-// Lines of a records file, on their way to it.
+// Builds a batch of lines for a flow record file.
 
 import Identity
 import Primitives
@@ -6,8 +6,8 @@ import SidecarProtocol
 import Transport
 import Workloads
 
-/// Gathers lines, with their chain and the signatures that are due between them. What it holds counts
-/// once it is written: its owner takes `chain` and `signer` over then, and else drops both.
+/// Accumulates lines with their chain hashes and any signatures that are due. The owner adopts `chain` and `signer` only if the
+/// batch is written successfully, and otherwise discards both.
 struct RecordLines {
     private var lines: JSONWriter
     private(set) var chain: [UInt8]
@@ -45,7 +45,7 @@ struct RecordLines {
         signer.wrote(at: now.monotonic)
     }
 
-    /// Records of ended instances, which others have written.
+    /// Adds a line stating that the records of exited instances were deleted.
     mutating func add(_ removal: RecordRemoval) {
         signIfDue()
         let time = now.wall
@@ -60,9 +60,9 @@ struct RecordLines {
         signer.wrote(at: now.monotonic)
     }
 
-    /// Records that this instance's oldest file is removed.
+    /// Adds a line stating that this instance's oldest file is being deleted.
     ///
-    /// - Parameter end: the hash in its last line.
+    /// - Parameter end: the chain hash of that file's last line.
     mutating func add(cutAfter end: [UInt8]) {
         signIfDue()
         let time = now.wall
@@ -101,7 +101,7 @@ struct RecordLines {
         signatures += 1
     }
 
-    /// Each line ends in the hash of the line up to that member.
+    /// Appends a line, ending it with the chain hash of its contents up to that member.
     private mutating func addLine(_ body: (inout JSONWriter) -> Void) {
         let start = lines.bytes.count
         lines.object { line in

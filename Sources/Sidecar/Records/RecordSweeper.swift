@@ -1,11 +1,11 @@
-// Removes the records of ended instances that exceed the retention limits (`RecordSweep`).
+// Deletes the flow records of exited instances that exceed the retention limits (`RecordSweep`).
 //
 //   STATE/records/NAMESPACE/NAME/INSTANCE.jsonl[.N]
-//                               /kept               how much, where the workload's config says it
+//                               /kept               the retention limit, if the workload's config sets one
 //                .rights/NAMESPACE.NAME             `WorkloadConfiguration.rights` of the last instance
-//                .swept                             when all workloads were last looked at
+//                .swept                             its mtime is the last sweep of all workloads
 //
-// Running instances have a directory in the runtime directory, and hold a lock on the file that they write.
+// A running instance has a directory in the runtime directory, and holds a lock on the file that it is writing.
 
 import Glibc
 import Identity
@@ -35,10 +35,10 @@ struct RecordSweeper {
 
     private var root: String { paths.state + "/records" }
 
-    /// Sweeps this workload's records, or those of all workloads if nobody has done so for an hour.
+    /// Sweeps this workload's records, or those of all workloads if no sidecar has done so for an hour.
     ///
-    /// - Parameter isUrgent: whether more was written than the own file holds.
-    /// - Returns: what was removed.
+    /// - Parameter isUrgent: whether to sweep regardless of the interval, because this instance's file has been rotated.
+    /// - Returns: a summary of the deleted records.
     mutating func sweep(isUrgent: Bool, at now: Now) -> [RecordRemoval] {
         if let last, !isUrgent, now.monotonic < last + RecordSweeper.pause { return [] }
         if last == nil {
@@ -82,7 +82,7 @@ struct RecordSweeper {
         try? FileBytes.replace(path, with: bytes, isDurable: false)
     }
 
-    // MARK: Bounds
+    // MARK: Retention limits
 
     /// Saves this workload's retention limit for other sidecars.
     private func noteBound() {
@@ -105,7 +105,7 @@ struct RecordSweeper {
 
     // MARK: Files
 
-    /// Each instance's files, the newest first.
+    /// Returns the record files of each instance of a workload, newest first.
     private func series(of location: String) -> [RecordSweep.Series: [String]] {
         var found: [String: (series: RecordSweep.Series, files: [String])] = [:]
         for name in RecordSweeper.list("\(root)/\(location)").sorted(by: RecordSweeper.isNewer) {
@@ -129,12 +129,13 @@ struct RecordSweeper {
         return Dictionary(uniqueKeysWithValues: found.values.map { ($0.series, $0.files) })
     }
 
-    /// `x.jsonl` before `x.jsonl.1`, and that before `x.jsonl.10`.
+    /// Orders record file names from newest to oldest: `x.jsonl`, then `x.jsonl.1`, then `x.jsonl.10`.
     private static func isNewer(_ one: String, _ other: String) -> Bool {
         (one.utf8.count, one) < (other.utf8.count, other)
     }
 
-    /// The newest goes first: whatever is left then still begins as its sidecar wrote it.
+    /// Deletes an instance's record files unless they are locked. The newest is deleted first, so that any remainder still has
+    /// its original beginning.
     private func remove(_ series: RecordSweep.Series, _ names: [String]) -> Bool {
         let directory = "\(root)/\(series.workload)"
         let file = open("\(directory)/\(series.instance).jsonl", O_RDONLY | O_CLOEXEC)

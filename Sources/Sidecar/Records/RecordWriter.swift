@@ -1,13 +1,13 @@
-// The records of flows, one JSON line each, on disk.
+// Writes flow records to disk, one JSON line each.
 //
 // Theory of operation
 //
 //   event loop ── append ──▶ backlog ── take ──▶ the writer's thread ──▶ RecordFile ──▶ disk
 //
-//   A slow disk never slows a flow: the loop only appends, under a lock that the thread never holds
-//   while it writes. What the disk refuses is tried again each second, and when the backlog is full,
-//   what is lost is counted and written down as a gap. `pressed` tells the loop when records are about
-//   to be lost, and when that is over, so that `records: required` can refuse new flows meanwhile.
+//   A slow disk never slows a flow: the event loop only appends to a queue, under a lock that the thread doesn't hold while
+//   writing. Failed writes are retried every second. When the backlog is full, lost records are counted and recorded as a gap.
+//   `pressed` notifies the event loop when records are about to be lost and when it recovers, so that `records: required` can
+//   refuse new flows meanwhile.
 
 import CLinuxShims
 import Glibc
@@ -18,19 +18,19 @@ import SystemIO
 import Transport
 import Workloads
 
-/// Takes records on the event loop and writes them on a thread of its own.
+/// Accepts records on the event loop, and writes them on a dedicated thread.
 ///
-/// `@unchecked Sendable`: `backlog` and what follows it are touched under `lock` only; `file` and
-/// `signer` belong to the thread.
+/// `@unchecked Sendable`: `backlog` and the variables after it are accessed only under `lock`; `file` and `signer` are confined
+/// to the thread.
 final class RecordWriter: @unchecked Sendable {
     struct Counts: Sendable {
-        /// Records on disk.
+        /// The number of records written to disk.
         var written: UInt64 = 0
-        /// Lines on disk: signatures and gaps too.
+        /// The number of lines written to disk, including signatures and gap markers.
         var lines: UInt64 = 0
-        /// Lost because the queue was full.
+        /// The number of records lost because the queue was full.
         var dropped: UInt64 = 0
-        /// Lost because the disk refused them until the end.
+        /// The number of records lost because writes were still failing at shutdown.
         var failed: UInt64 = 0
         var signatures: UInt64 = 0
         var gaps: UInt64 = 0
@@ -52,14 +52,15 @@ final class RecordWriter: @unchecked Sendable {
     private let warn: @Sendable (String) -> Void
     private let pressed: @Sendable (Bool) -> Void
 
+    /// Creates a writer. Its thread starts on first use.
+    ///
     /// - Parameters:
-    ///   - path: the records file; its directory and those above it are made with mode 0700.
-    ///   - fileBytes: what one file holds.
-    ///   - sweeper: what looks after the records of ended instances.
-    ///   - signer: nobody's signature stands in the file before `renew`.
-    ///   - warn: called when the disk begins to refuse lines, and when it takes them again.
-    ///   - pressed: called when records are about to be lost, and when that is over. Both are called on
-    ///     any thread, and under no lock.
+    ///   - path: the record file. Its parent directories are created with mode 0700.
+    ///   - fileBytes: the size at which the file is rotated.
+    ///   - sweeper: deletes old records of exited instances.
+    ///   - signer: signs the lines, once `renew` has supplied a credential.
+    ///   - warn: called when writes start failing, and when they succeed again.
+    ///   - pressed: called when records are about to be lost, and on recovery. Both callbacks may run on any thread, with no lock held.
     init(
         path: String, fileBytes: Int = Limits.recordFileBytesMaximum, sweeper: RecordSweeper? = nil,
         signer: RecordSigner, warn: @escaping @Sendable (String) -> Void,
@@ -75,13 +76,12 @@ final class RecordWriter: @unchecked Sendable {
 
     var counts: Counts { lock.withLock { countsSoFar } }
 
-    /// Signs by this credential from now on.
+    /// Sets the credential with which later lines are signed.
     func renew(_ credential: Credential) {
         lock.withLock { newCredential = credential }
     }
 
-    /// Opens and signs the file now, and not with the first record: whether it can be written is known
-    /// before a flow needs it.
+    /// Opens and signs the file now instead of on the first record, so that a write failure is detected before any flow needs it.
     func begin() {
         lock.withLock { startIfNeeded() }
     }
@@ -96,7 +96,7 @@ final class RecordWriter: @unchecked Sendable {
                 countsSoFar.dropped += 1
                 return pressureChange()
             }
-            // The thread takes the whole backlog at once, so only the first record wakes it.
+            // Only the first record needs to wake the thread, because it takes the whole backlog.
             if backlog.count == 1 { lock.notify() }
             startIfNeeded()
             return pressureChange()
@@ -104,7 +104,7 @@ final class RecordWriter: @unchecked Sendable {
         if let change { pressed(change) }
     }
 
-    /// Writes what is queued and ends. False when the time has passed first.
+    /// Writes the queued records and stops the thread. Returns false if that takes longer than `duration`.
     func close(atMost duration: MonotonicTime.Duration) -> Bool {
         lock.lock()
         defer { lock.unlock() }
@@ -127,18 +127,18 @@ final class RecordWriter: @unchecked Sendable {
         }
     }
 
-    /// A change of pressure that `pressed` hasn't been told yet.
+    /// Returns the new backpressure state if it hasn't been reported to `pressed` yet; otherwise nil.
     private func pressureChange() -> Bool? {
         guard backlog.isPressed != toldPressed else { return nil }
         toldPressed = backlog.isPressed
         return toldPressed
     }
 
-    /// Records within this time are written together: a wake-up for each would cost more than the record.
+    /// How long to collect records before writing them together. Waking the thread for each would cost more than the record itself.
     private static let gathering = MonotonicTime.Duration.milliseconds(10)
     private static let retry = MonotonicTime.Duration.seconds(1)
 
-    // MARK: On the thread
+    // MARK: Running on the writer thread
 
     private func run() {
         var file = RecordFile(path: path, fileBytes: fileBytes)
@@ -191,9 +191,9 @@ final class RecordWriter: @unchecked Sendable {
         if let change { pressed(change) }
     }
 
-    /// Waits for something to do and adds it to `batch` and `gap`.
+    /// Waits for work, and moves it into `batch` and `gap`.
     ///
-    /// - Returns: whether the writer is closed, so that this is the last of it.
+    /// - Returns: whether the writer is closing, which makes this the last batch.
     private func next(_ batch: inout [FlowRecord], _ gap: inout RecordGap?, isRefused: Bool) -> Bool {
         lock.lock()
         defer { lock.unlock() }

@@ -1,5 +1,5 @@
-// Checks a parsed request, and encodes it again for the program. The framing comes from what was parsed, so that the program
-// and mesh agree on where each request ends.
+// Validates a parsed request, and re-encodes it for the program. The framing headers are generated from the parsed values, so
+// that the program and mesh agree on where each request ends.
 
 import NIOCore
 import Workloads
@@ -11,18 +11,18 @@ struct ForwardedRequest {
     private(set) var expectsContinue: Bool = false
     private(set) var isWebSocket: Bool = false
     private(set) var keepsAlive: Bool = false
-    /// Whether mesh ends the connection after this request, although the client expects it to stay open.
+    /// Whether mesh closes the connection after this request, although the client asked for keep-alive.
     private(set) var isCutShort: Bool = false
-    /// The lowercased options of `Connection`.
+    /// The lowercased tokens of the `Connection` header.
     private var options: Set<String> = []
-    /// The role of each header.
+    /// The role of each header field, in order.
     private let roles: [FieldRole]
 
     struct Ambiguity: Error {
         let reason: String
     }
 
-    /// Throws for a request that servers could read in different ways.
+    /// Validates the request in `reader`. Throws if different servers could parse it differently.
     init(_ reader: HTTPReader) throws(Ambiguity) {
         method = reader.method
         roles = reader.fields.map(reader.role)
@@ -70,7 +70,7 @@ struct ForwardedRequest {
         output.writeStaticString(" ")
         output.writeBytes(reader.target)
         output.writeStaticString(reader.isHTTP11 ? " HTTP/1.1\r\n" : " HTTP/1.0\r\n")
-        // A server that stops reading headers after some number of them still sees the caller and the framing.
+        // Write the Host, framing and caller headers first, so that a server that limits the number of headers still sees them.
         for (field, role) in zip(reader.fields, roles) {
             switch role {
             case .host: reader.write(field, to: &output)
@@ -93,7 +93,8 @@ struct ForwardedRequest {
         output.writeStaticString("\r\n")
     }
 
-    /// The caller's connection has exactly one connection to the program, so its options apply to both.
+    /// Writes the `Connection` header. The caller's options carry over, because each caller connection maps to exactly one
+    /// connection to the program.
     private func writeConnection(to output: inout ByteBuffer) {
         if isWebSocket {
             output.writeStaticString("Connection: Upgrade\r\nUpgrade: websocket\r\n")
@@ -129,7 +130,8 @@ enum FieldRole {
         ("keep-alive", .removed), ("proxy-connection", .removed), ("http2-settings", .removed),
     ]
 
-    /// CGI-style servers turn punctuation into `_`, so `Mesh_Caller` and `Content.Length` would pass for the real headers.
+    /// Classifies a header name. Variants such as `Mesh_Caller` and `Content.Length` are removed, because CGI-style servers turn
+    /// punctuation into `_` and would mistake them for the real headers.
     init(_ name: UnsafeBufferPointer<UInt8>) {
         self = name.last ?? 0 <= 0x20 ? .invalid : .other
         for known in Self.names where self == .other && known.name.utf8CodeUnitCount == name.count {

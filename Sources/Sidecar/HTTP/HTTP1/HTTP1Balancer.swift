@@ -1,10 +1,10 @@
-// The caller's relay for HTTP/1.
+// Load-balances the HTTP/1 requests of one connection across callee instances, on the caller's side.
 //
 // Theory of operation
 //
-//   Requests and responses pass byte for byte, and are parsed only to find where they end. One request is in progress at a time.
-//   Any other case turns the connection into a tunnel to its current instance: a WebSocket, a last response, a
-//   syntax error or a failure. The callee then answers as it would without balancing, so this relay has no responses of its own.
+//   Requests and responses pass through unchanged, and are parsed only to find where they end. One request is in progress at a
+//   time. A WebSocket, a connection's final response, a syntax error or a failure turns the connection into a tunnel to its
+//   current instance. The callee then responds as it would without balancing, so this relay never generates responses.
 
 import NIOCore
 import Primitives
@@ -18,7 +18,7 @@ final class HTTP1Balancer: HTTPRelay {
     private let caller: HTTPPipe
     private let requests = HTTPReader(.requestBoundaries)
     private let responses = ResponseReader()
-    /// Nil between requests.
+    /// The connection to the instance that is handling the current request, or nil between requests.
     private var upstream: Upstream?
     private var ticket: RequestBalancer.Ticket?
     private var request: Phase = .head
@@ -26,7 +26,7 @@ final class HTTP1Balancer: HTTPRelay {
     private var isHeadRequest: Bool = false
     private var keepsAlive: Bool = true
     private var isTunnel: Bool = false
-    /// The request's bytes, for as long as it `isRepeatable`.
+    /// A copy of the request's bytes for a retry, retained while `isRepeatable` is true.
     private var replay = ByteBuffer()
     private var isRepeatable: Bool = true
 
@@ -35,13 +35,13 @@ final class HTTP1Balancer: HTTPRelay {
         caller = pool.caller
     }
 
-    // The callee enforces rules and timeouts, and all waiting bytes are in the pipes.
+    // Grants are ignored here, because the callee enforces rules and timeouts. All buffered data is in the pipes.
     func adopt(_ grant: RequestGrant) {}
     var deadline: MonotonicTime? { abandonedAt ?? pool.spareDeadline }
     var heldByteCount: Int { 0 }
 
-    /// When the request counts as unanswered, if its client has stopped sending. A client that has given up looks like a client
-    /// that has half-closed its connection, so the request itself continues.
+    /// When to count the request as unanswered, if its client has stopped sending. The request itself continues, because a client
+    /// that has given up looks the same as one that has half-closed its connection.
     private var abandonedAt: MonotonicTime? { caller.hasEnded ? ticket?.overdueAt : nil }
 
     func run(at now: MonotonicTime) -> Bool {
@@ -68,7 +68,7 @@ final class HTTP1Balancer: HTTPRelay {
         if source.hasReceivedEnd, !source.hasInput { destination.finish() }
     }
 
-    /// Returns false if nothing can be done now.
+    /// Performs one step of relaying. Returns false if no progress is possible now.
     private func step() -> Bool {
         if let upstream, response != .complete, upstream.pipe.hasInput,
             !caller.isCongested || upstream.pipe.isReset
@@ -93,13 +93,13 @@ final class HTTP1Balancer: HTTPRelay {
     private func readRequest(_ input: inout UnsafeRawBufferPointer) {
         let all: UnsafeRawBufferPointer = input
         var event: HTTPReader.Event = requests.read(&input)
-        // Some clients send an empty line after a body.
+        // Ignore input between requests, because some clients send an empty line after a body.
         if upstream == nil, event == .needsInput, !requests.isInHead { return }
         if event == .head {
             let method: String = requests.method
             let hasBody: Bool = requests.isChunked || requests.contentLength > 0
             (request, isHeadRequest) = (.body, method == "HEAD")
-            // The callee closes the connection after such a request.
+            // The callee closes the connection after a request whose body a server might ignore.
             keepsAlive =
                 requests.keepsAlive && !(hasBody && RequestMethod.mayIgnoreBody(method))
             isRepeatable =

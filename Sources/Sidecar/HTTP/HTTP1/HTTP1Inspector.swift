@@ -2,7 +2,7 @@ import NIOCore
 import Primitives
 import SidecarProtocol
 
-/// The callee's relay for HTTP/1, which moves bytes between an `HTTPExchange` and its two pipes.
+/// Relays HTTP/1 on the callee's side, moving bytes between an `HTTPExchange` and the pipes to the caller and the program.
 final class HTTP1Inspector: HTTPRelay {
     private let caller: HTTPPipe
     private let program: HTTPPipe
@@ -17,7 +17,8 @@ final class HTTP1Inspector: HTTPRelay {
         exchange = HTTPExchange(inspection.grant)
     }
 
-    /// The program's own timeout can't protect it from a slow client, because it sees nothing of an incomplete head.
+    /// The deadline for an incomplete request head. The program's own timeout can't protect it from a slow client, because it
+    /// receives only complete heads.
     var deadline: MonotonicTime? { exchange.headStartedAt.map { $0 + Limits.requestHeadTimeout } }
 
     var heldByteCount: Int { exchange.toCaller.readableBytes }
@@ -48,7 +49,8 @@ final class HTTP1Inspector: HTTPRelay {
         return !isOver
     }
 
-    /// A pipe that has failed is read to its end regardless of room, so that its reset follows its bytes.
+    /// Passes available input to the exchange, and returns false if there is none. A reset pipe is drained regardless of
+    /// backpressure, so that its data precedes the reset.
     private func read(at now: MonotonicTime) -> Bool {
         if program.hasInput, exchange.wantsProgramInput || program.isReset {
             program.take { exchange.receiveFromProgram($0, at: now) }

@@ -1,12 +1,12 @@
-// The HTTP/1 state of one connection between a caller and the program. It performs no I/O.
+// The HTTP/1 state machine of one connection between a caller and the program. It performs no I/O.
 //
 // Theory of operation
 //
-//       caller ──▶ parse ──▶ rules ──▶ encode again ──▶ toProgram
+//       caller ──▶ parse ──▶ rules ──▶ re-encode ──▶ toProgram
 //     toCaller ◀── the same bytes ◀── parse, to find each response's end ◀── program
 //
-//   One request is in progress at a time. Bytes that follow it wait in `backlog` until its response is complete, so each request
-//   is decided by the rules of the moment at which the program gets it, and mesh's own responses keep their place in the order.
+//   One request is in progress at a time. Pipelined bytes wait in `backlog` until its response is complete. So each request is
+//   checked against the rules in force when the program receives it, and mesh's own responses stay in order.
 
 import NIOCore
 import Primitives
@@ -15,13 +15,13 @@ import Workloads
 
 final class HTTPExchange {
 
-    /// How a side's connection ends after its output.
+    /// How one side's connection is closed after its pending output has been sent.
     enum Ending { case finish, reset }
 
     private enum RequestState { case head, body, discardedBody, complete, tunnel, closed }
     private enum ResponseState { case idle, head, body, tunnel }
 
-    // The owner removes what it has sent or handled.
+    // The pending output and events. The owner removes them once it has sent or handled them.
     var toProgram = ByteBuffer()
     var toCaller = ByteBuffer()
     var events: [RequestEvent] = []
@@ -41,10 +41,10 @@ final class HTTPExchange {
     private var isAwaitingContinue: Bool = false
     private var keepsAlive: Bool = true
     private var backlog = ByteBuffer()
-    /// An incomplete response head is held back, so that mesh can still respond in its place.
+    /// The incomplete response head, which is buffered so that mesh can still send its own response instead.
     private var responseHead = ByteBuffer()
     private var hasCallerEnded: Bool = false
-    /// The bytes that may still follow the last response. See `ResponseReader.mayHaveLateChunk`.
+    /// The terminating chunk that may still follow a bodiless response. See `ResponseReader.mayHaveLateChunk`.
     private var lateChunk: ArraySlice<UInt8> = []
 
     init(_ grant: RequestGrant) { self.grant = grant }
@@ -53,7 +53,7 @@ final class HTTPExchange {
     var isClosed: Bool { requestState == .closed }
 
     var wantsCallerInput: Bool {
-        // A caller that doesn't read mesh's own responses must not make them pile up.
+        // Stop reading while mesh's own responses are unsent, so that they can't pile up if the caller doesn't read.
         let mayRespond: Bool = requestState == .head || requestState == .discardedBody
         return toProgram.readableBytes == 0 && backlog.readableBytes < Limits.httpReadBytes
             && !(mayRespond && toCaller.readableBytes > 0)
@@ -81,7 +81,7 @@ final class HTTPExchange {
         programEnding = programEnding ?? .finish
     }
 
-    /// Leaves only the bytes that must wait for the current response.
+    /// Parses and forwards requests from `input`, leaving only the bytes that must wait for the current response.
     private func readRequests(_ input: inout UnsafeRawBufferPointer, at now: MonotonicTime) {
         while requestState != .complete {
             if requestState == .tunnel || requestState == .closed {
@@ -124,7 +124,7 @@ final class HTTPExchange {
             (requestState, responseState) = (.body, .head)
         case .refused(let refusal):
             record(refusal, of: request)
-            // A client that waits for 100 Continue may or may not send its body now.
+            // Close the connection in these cases. A client that waits for 100 Continue may or may not send its body after a refusal.
             guard refusal != .ambiguousPath, !isAwaitingContinue else {
                 return fail(.refused(refusal, caller: grant.caller))
             }
@@ -133,7 +133,7 @@ final class HTTPExchange {
         }
     }
 
-    /// Both the request and its response are complete.
+    /// Prepares for the next request, or closes the connection, once both the request and its response are complete.
     private func finishRequest() {
         request = nil
         rule = RequestDecision.noRule
@@ -162,7 +162,8 @@ final class HTTPExchange {
         if responseState == .tunnel {
             toCaller.writeBytes(input)
         } else if !input.allSatisfy({ $0 == 0x0D || $0 == 0x0A }) {
-            // The program has answered something that mesh didn't see as a request, so no rule covers this response.
+            // Close the connection, because the program has responded to something that mesh didn't see as a request, so no rule
+            // covers it.
             close()
             programEnding = programEnding ?? .finish
         }
@@ -189,7 +190,7 @@ final class HTTPExchange {
         if status >= 200, request?.isCutShort == true, responses.keepsAlive,
             let line = responseHead.readSlice(length: responses.statusLineEnd)
         {
-            // The client would otherwise send its next request into the closed connection.
+            // Add `Connection: close`, or the client would send its next request on the closed connection.
             toCaller.writeImmutableBuffer(line)
             toCaller.writeStaticString("Connection: close\r\n")
         }
@@ -212,7 +213,7 @@ final class HTTPExchange {
         if requestState == .complete {
             finishRequest()
         } else if isAwaitingContinue {
-            // The program has declined the body, and might read it as the next request.
+            // Close the connection, because the program has declined the body and might parse it as the next request.
             close()
             programEnding = programEnding ?? .finish
         }
@@ -230,16 +231,17 @@ final class HTTPExchange {
         passCallerEnd()
     }
 
-    /// Passes the program's FIN on. mesh adds no 502, because clients retry a request whose idle connection was just closed.
+    /// Forwards the program's FIN to the caller. No 502 is generated, because clients retry a request whose idle connection was
+    /// just closed.
     func programEnded() {
         abandonResponse()
         keepsAlive = false
         callerEnding = callerEnding ?? .finish
-        // A program that has closed only its own direction may still be reading.
+        // Keep forwarding a body or tunnel, because a program that has only half-closed may still be reading.
         if requestState != .body, requestState != .tunnel { close() }
     }
 
-    /// Counts a request that will get no response.
+    /// Counts the current request as aborted if its response hasn't started.
     func abandonResponse() {
         if responseState == .head { events.append(.counted(rule: rule, .aborted, latency: nil)) }
         responseState = .idle
@@ -247,7 +249,7 @@ final class HTTPExchange {
 
     // MARK: Refusals
 
-    /// Applies new rules, also to the request in progress.
+    /// Applies new authorization rules, including to the request in progress.
     func adopt(_ grant: RequestGrant) {
         self.grant = grant
         guard let request, requestState != .discardedBody,
@@ -272,7 +274,8 @@ final class HTTPExchange {
         events.append(.counted(rule: rule, response.outcome, latency: nil))
     }
 
-    /// Ends the connection. A side that has part of a message gets a reset, so that it can't take that part for the whole.
+    /// Closes the connection after an error. A side that has received a partial message is reset, so that it can't mistake it for
+    /// a complete one.
     private func fail(_ response: LocalResponse) {
         if let failure = response.failure {
             events.append(

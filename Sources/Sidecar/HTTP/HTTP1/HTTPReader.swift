@@ -10,14 +10,14 @@ import Workloads
 final class HTTPReader {
     enum Kind {
         case requests
-        /// Requests that are forwarded as they arrive, so that their fields and bodies aren't collected.
+        /// Requests that are forwarded unchanged, so only their boundaries are found. Headers and bodies aren't collected.
         case requestBoundaries
-        /// See `ResponseReader`.
+        /// The chunked bodies of responses, parsed on behalf of `ResponseReader`.
         case chunkedBodies
     }
 
     enum Event {
-        /// All input is consumed.
+        /// All input has been consumed, and more is needed.
         case needsInput
         case head
         case end
@@ -31,7 +31,7 @@ final class HTTPReader {
         let value: Range<Int>
     }
 
-    // These are collected for requests only, because responses are forwarded as they arrive.
+    // The request target. It and the following fields are collected only for requests, because responses are forwarded unchanged.
     private(set) var target: [UInt8] = []
     /// The headers after `.head`, and the trailers after `.end`.
     private(set) var fields: [Field] = []
@@ -41,9 +41,9 @@ final class HTTPReader {
     /// Whether a message has started, and its head is incomplete.
     private(set) var isInHead: Bool = false
 
-    /// Empty until the whole method has arrived.
+    /// The request method, or an empty string until it has fully arrived.
     private(set) var method: String = ""
-    /// The cause of `.malformed`.
+    /// A description of the syntax error after a `.malformed` event.
     private(set) var problem: String = ""
     private(set) var isTargetComplete: Bool = true
 
@@ -52,7 +52,7 @@ final class HTTPReader {
     private let parser: UnsafeMutablePointer<llhttp_t> = .allocate(capacity: 1)
     private var event: Event = .needsInput
     private var nameEnd: Int = 0
-    /// The bytes that the head may still have; nil after the head.
+    /// How many more bytes the head may contain, or nil once the head is complete.
     private var headRoom: Int?
 
     init(_ kind: Kind) {
@@ -67,13 +67,13 @@ final class HTTPReader {
     var isHTTP1: Bool { parser.pointee.http_major == 1 }
     var isHTTP11: Bool { isHTTP1 && parser.pointee.http_minor == 1 }
     var isChunked: Bool { UInt32(parser.pointee.flags) & F_CHUNKED.rawValue != 0 }
-    /// Valid directly after `.head`.
+    /// The message's Content-Length. Valid only immediately after the `.head` event.
     var contentLength: UInt64 { parser.pointee.content_length }
     var keepsAlive: Bool { c_nio_llhttp_should_keep_alive(parser) != 0 }
 
     // MARK: Reading
 
-    /// Consumes input up to the next event. After `.head` it must be called again, even without input. A failure is final.
+    /// Consumes input up to the next event. After `.head`, call this again even without new input. Errors are permanent.
     func read(_ input: inout UnsafeRawBufferPointer) -> Event {
         switch event {
         case .malformed, .oversized: return event
@@ -86,7 +86,8 @@ final class HTTPReader {
         event = .needsInput
         if !body.isEmpty { body.removeAll(keepingCapacity: body.capacity <= 16) }
         if kind != .chunkedBodies, method.isEmpty, !readMethod(&input) { return event }
-        // llhttp rejects bytes above 127 in a target, but curl sends them and servers accept them. It gets a letter in their place.
+        // llhttp rejects bytes above 127 in a target, but curl sends them and servers accept them. So pass it a letter in place
+        // of each.
         while !isTargetComplete, let index = Self.firstHighByte(inLineOf: input) {
             parse(&input, atMost: index)
             guard event == .needsInput else { return event }
@@ -105,7 +106,8 @@ final class HTTPReader {
         return event
     }
 
-    /// llhttp knows only a fixed list of methods, none of which changes a request's framing. It gets GET in place of each.
+    /// Parses the request method, and passes GET to llhttp instead. llhttp accepts only a fixed list of methods, and the method
+    /// doesn't affect a request's framing.
     ///
     /// - Returns: whether the method is complete.
     private func readMethod(_ input: inout UnsafeRawBufferPointer) -> Bool {
@@ -140,7 +142,7 @@ final class HTTPReader {
         return true
     }
 
-    /// Gives llhttp text that isn't part of the input.
+    /// Feeds llhttp synthetic text that isn't part of the input.
     private func execute(_ text: StaticString) {
         _ = c_nio_llhttp_execute_swift(parser, text.utf8Start, text.utf8CodeUnitCount)
     }
@@ -169,7 +171,7 @@ final class HTTPReader {
         input = UnsafeRawBufferPointer(start: start + count, count: input.count - count)
     }
 
-    /// Each message gets a fresh parser, so that the exchange alone decides about upgrades and the connection's end.
+    /// Resets the parser for the next message, so that `HTTPExchange` alone decides about upgrades and closing the connection.
     private func restart() {
         switch kind {
         case .requests, .requestBoundaries:
@@ -182,7 +184,7 @@ final class HTTPReader {
             removeFields()
         case .chunkedBodies:
             c_nio_llhttp_init(parser, HTTP_RESPONSE, Self.bodySettings)
-            // Clients tolerate these mistakes, so programs that make them must keep working.
+            // Accept these syntax errors, because clients tolerate them and programs that produce them must keep working.
             c_nio_llhttp_set_lenient_headers(parser, 1)
             c_nio_llhttp_set_lenient_optional_cr_before_lf(parser, 1)
             c_nio_llhttp_set_lenient_spaces_after_chunk_size(parser, 1)
@@ -226,7 +228,7 @@ final class HTTPReader {
             Field(name: (fields.last?.value.upperBound ?? 0)..<nameEnd, value: nameEnd..<fieldBytes.count))
     }
 
-    // The settings are never written after their creation.
+    // `nonisolated(unsafe)` is safe here, because the settings are never modified after creation.
     private nonisolated(unsafe) static let requestSettings: UnsafePointer<llhttp_settings_t> = makeSettings(
         .requests)
     private nonisolated(unsafe) static let boundarySettings: UnsafePointer<llhttp_settings_t> = makeSettings(
@@ -240,7 +242,7 @@ final class HTTPReader {
         settings.pointee.on_message_complete = { HTTPReader.of($0).pause(at: .end) }
         guard kind != .chunkedBodies else { return UnsafePointer(settings) }
         settings.pointee.on_headers_complete = { HTTPReader.of($0).pause(at: .head) }
-        // llhttp also accepts the protocols RTSP and ICE.
+        // Reject the protocols RTSP and ICE, which llhttp also accepts.
         settings.pointee.on_protocol = {
             UnsafeRawBufferPointer(start: $1, count: $2).allSatisfy {
                 $0 == UInt8(ascii: "H") || $0 == UInt8(ascii: "T") || $0 == UInt8(ascii: "P")
@@ -276,7 +278,7 @@ final class HTTPReader {
 }
 
 extension Limits {
-    /// A request's line and headers; also its trailers.
+    /// The maximum size of a request's line and headers, and separately of its trailers.
     static let requestHeadBytesMaximum: Int = 64 << 10
     static let requestFieldsMaximum: Int = 256
     static let responseHeadBytesMaximum: Int = 1 << 20

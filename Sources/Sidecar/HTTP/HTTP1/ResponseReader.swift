@@ -9,10 +9,10 @@ final class ResponseReader {
     private enum State { case statusLine, fields, head, sized, chunked, untilClose, failed }
 
     private(set) var status: Int = 0
-    /// The bytes of the head up to the end of its status line.
+    /// The offset in the response head at which the status line ends.
     private(set) var statusLineEnd: Int = 0
     private(set) var isChunked: Bool = false
-    /// The cause of `.malformed`.
+    /// A description of the syntax error after a `.malformed` event.
     private(set) var problem: String = ""
 
     private var state: State = .statusLine
@@ -23,25 +23,25 @@ final class ResponseReader {
     private var length: UInt64?
     private var hasEncoding: Bool = false
     private var (saysClose, saysKeepAlive): (Bool, Bool) = (false, false)
-    /// Whether the previous header was one of the framing, which a folded line would continue.
+    /// Whether the previous header was Content-Length or Transfer-Encoding, which must not continue on a folded line.
     private var isAfterFraming: Bool = false
     private var hasBody: Bool = true
     private lazy var chunks = HTTPReader(.chunkedBodies)
 
     private static let version: [UInt8] = Array("HTTP/1.".utf8)
 
-    /// Valid from `.head` until the next response starts.
+    /// Whether the connection can be reused after this response. Valid from `.head` until the next response starts.
     var keepsAlive: Bool {
         (isHTTP11 || saysKeepAlive) && !saysClose && (!hasBody || isChunked || length != nil && !hasEncoding)
     }
 
-    /// Some programs send the last chunk of a response that can have no body, and some clients wait for it.
+    /// Whether a terminating chunk may follow although the status allows no body. Some programs send one, and some clients wait for it.
     var mayHaveLateChunk: Bool { isChunked && (status == 204 || status == 304) }
 
     /// Declares, after `.head`, that the response has no body regardless of its headers.
     func skipBody() { hasBody = false }
 
-    /// Consumes input up to the next event. After `.head` it must be called again, even without input. A failure is final.
+    /// Consumes input up to the next event. After `.head`, call this again even without new input. Errors are permanent.
     func read(_ input: inout UnsafeRawBufferPointer) -> HTTPReader.Event {
         switch state {
         case .failed: return .malformed
@@ -75,7 +75,7 @@ final class ResponseReader {
         return .malformed
     }
 
-    // MARK: The head
+    // MARK: Parsing the head
 
     private func readHead(_ input: inout UnsafeRawBufferPointer) -> HTTPReader.Event {
         while !input.isEmpty {
@@ -94,7 +94,7 @@ final class ResponseReader {
                 event = readLine(part)
             } else {
                 partialLine.append(contentsOf: part)
-                // The first bytes of another protocol may never have a line's end.
+                // Reject an invalid status line without waiting for its end, because another protocol may never send a newline.
                 guard isComplete || state == .statusLine && !mayBeStatusLine else { return .needsInput }
                 event = exchange(&partialLine, with: []).withUnsafeBytes(readLine)
             }
@@ -191,7 +191,7 @@ final class ResponseReader {
         return digits.reduce(0) { $0 * 10 + UInt64($1 - 0x30) }
     }
 
-    /// - Parameter word: in lowercase.
+    /// Compares `text` case-insensitively with `word`, which must be lowercase.
     private static func equals(_ text: Slice<UnsafeRawBufferPointer>, _ word: StaticString) -> Bool {
         text.count == word.utf8CodeUnitCount
             && text.indices.allSatisfy { index in

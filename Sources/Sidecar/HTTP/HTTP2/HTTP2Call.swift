@@ -7,7 +7,7 @@ import Workloads
 
 /// An HTTP/2 request and its response.
 final class HTTP2Call {
-    /// A request for as long as it may be sent again.
+    /// A copy of the request, retained while it may still be retried.
     struct Replay {
         let headers: HPACKHeaders
         let isBodiless: Bool
@@ -26,9 +26,9 @@ final class HTTP2Call {
     var ticket: RequestBalancer.Ticket?
     var replay: Replay?
     var moveCount: Int = 0
-    /// The label for the metrics; nil once the request is counted.
+    /// The rule name that labels this request's metrics, or nil once the request has been counted.
     var rule: String? = RequestDecision.noRule
-    /// Nil until the final response starts.
+    /// The outcome and latency of the final response, or nil until it starts.
     var response: (outcome: RequestOutcome, latency: MonotonicTime.Duration)?
     var isResponseComplete: Bool = false
 
@@ -40,7 +40,7 @@ final class HTTP2Call {
             case ":method": method = value
             // SwiftNIO replaces bytes that aren't UTF-8, so such a path can't be forwarded unchanged.
             case ":path" where !value.unicodeScalars.contains("\u{FFFD}"): target = Array(value.utf8)
-            // A server that joins these with the path into a URL would find another path in them.
+            // Reject these characters, because a server that joins these fields with the path into a URL would get a different path.
             case ":scheme", ":authority", "host":
                 isOriginValid = isOriginValid && !value.utf8.contains(where: "/\\?#".utf8.contains)
             case "content-type":
@@ -70,7 +70,7 @@ final class HTTP2Call {
 }
 
 extension HPACKHeaders {
-    /// The fields that the program gets. The caller's name follows the pseudo-headers; trailers have neither.
+    /// Returns the headers to forward to the program, with `mesh-caller` inserted after the pseudo-headers. Pass nil for trailers.
     func forwarded(from caller: String?) -> HPACKHeaders {
         var (fields, caller): (HPACKHeaders, String?) = (HPACKHeaders(), caller)
         fields.reserveCapacity(count + 1)
@@ -84,7 +84,7 @@ extension HPACKHeaders {
         return fields
     }
 
-    /// SwiftNIO replaces bytes that aren't UTF-8 with U+FFFD, and keeps no trace of them.
+    /// Whether a value contains U+FFFD, with which SwiftNIO irreversibly replaces bytes that aren't valid UTF-8.
     var hasReplacedBytes: Bool {
         contains { field in
             var value: String = field.value
@@ -95,9 +95,9 @@ extension HPACKHeaders {
     static let replacedBytesProblem: String =
         "a header's value isn't UTF-8, which mesh can't forward over HTTP/2"
 
-    /// The class of the gRPC status in these fields, if they have one.
+    /// The outcome that corresponds to the `grpc-status` field, or nil if there is none.
     var grpcOutcome: RequestOutcome? {
-        // The server's errors are UNKNOWN, DEADLINE_EXCEEDED, INTERNAL, UNAVAILABLE and DATA_LOSS.
+        // UNKNOWN, DEADLINE_EXCEEDED, INTERNAL, UNAVAILABLE and DATA_LOSS count as server errors.
         first(name: "grpc-status").map {
             $0 == "0" ? .success : ["2", "4", "13", "14", "15"].contains($0) ? .serverError : .clientError
         }
@@ -119,6 +119,7 @@ extension LocalResponse {
         ]
     }
 
-    /// For a response that has started. gRPC reads INADEQUATE_SECURITY as PERMISSION_DENIED.
+    /// The error code with which to reset a stream whose response has already started. gRPC maps INADEQUATE_SECURITY to
+    /// PERMISSION_DENIED.
     var resetCode: HTTP2ErrorCode { if case .refused = self { .inadequateSecurity } else { .internalError } }
 }

@@ -15,19 +15,19 @@ final class HTTP2Codec {
         case unsendable(HTTP2StreamID)
     }
 
-    // The owner removes what it has sent or handled.
+    // The pending output and events. The owner removes them once it has sent or handled them.
     var output = ByteBuffer()
     var events: [Event] = []
-    /// Set once the peer has broken the protocol.
+    /// The error code once the peer has violated the protocol; otherwise nil.
     private(set) var failure: HTTP2ErrorCode?
 
     private let channel = EmbeddedChannel()
     private var adapter: HTTP2FrameAdapter
     private var lastStream: Int32 = -1
-    /// The bytes that the peer may still send on all streams together.
+    /// The connection-level flow-control window: the bytes that the peer may still send across all streams.
     private var window: Int = Limits.http2StreamWindowBytes
 
-    /// The streams' windows bound the memory. A limit for the connection would let stalled streams block the others.
+    /// The connection-level window is huge, so that stalled streams can't block others. The per-stream windows bound the memory.
     private static let connectionWindowBytes: Int = 1 << 30
 
     init(_ mode: NIOHTTP2Handler.ParserMode) {
@@ -72,13 +72,14 @@ final class HTTP2Codec {
         channel.pipeline.syncOperations.fireChannelReadComplete()
     }
 
-    /// The ID of a client's next request.
+    /// Allocates the stream ID for a client's next request.
     func nextStream() -> HTTP2StreamID {
         lastStream += 2
         return HTTP2StreamID(lastStream)
     }
 
-    /// Opens and resets a stream without telling the peer. Its headers are all in HPACK's static table, so the peer misses nothing.
+    /// Opens and resets a stream in SwiftNIO without sending anything to the peer. Its headers are all in HPACK's static table,
+    /// so the compression state stays in sync.
     private func makeIgnoredStream() -> UInt32? {
         guard lastStream < 1 << 30 else { return nil }
         let (stream, outputEnd, eventCount): (HTTP2StreamID, Int, Int) = (
@@ -92,7 +93,7 @@ final class HTTP2Codec {
         return isOpen ? UInt32(lastStream) : nil
     }
 
-    /// SwiftNIO accepts this only after the peer's preface.
+    /// Enlarges the connection-level window if it has run low. SwiftNIO accepts this only after the peer's preface.
     func widenConnectionWindow() {
         guard window < Self.connectionWindowBytes / 2 else { return }
         send(.windowUpdate(windowSizeIncrement: Self.connectionWindowBytes - window), on: .rootStream)
@@ -104,7 +105,8 @@ final class HTTP2Codec {
             NIOAny(HTTP2Frame(streamID: stream, payload: payload)), promise: nil)
     }
 
-    /// Data must be sent with this method, because SwiftNIO doesn't know the peer's real frame size.
+    /// Sends data in frames of at most 16 KiB. All data must use this method, because SwiftNIO doesn't know the peer's real frame
+    /// size limit.
     func send(data: ByteBuffer, isEnd: Bool, on stream: HTTP2StreamID) {
         var rest: ByteBuffer = data
         while rest.readableBytes > HTTP2FrameAdapter.payloadBytesMaximum,
@@ -117,25 +119,26 @@ final class HTTP2Codec {
 
     func flush() { channel.pipeline.syncOperations.flush() }
 
-    /// Bypasses SwiftNIO, which after its own GOAWAY takes the data of a stream that crossed it for a connection error.
+    /// Writes a GOAWAY frame directly. After sending one itself, SwiftNIO would treat data on a stream that crossed it as a
+    /// connection error.
     func sendGoAway(lastStream: HTTP2StreamID, _ code: HTTP2ErrorCode, reason: ByteBuffer = ByteBuffer()) {
         HTTP2FrameAdapter.writeHeader(.goAway, length: 8 + reason.readableBytes, to: &output)
         output.writeMultipleIntegers(Int32(lastStream), UInt32(code.networkCode))
         output.writeImmutableBuffer(reason)
     }
 
-    /// Bypasses SwiftNIO, which doesn't see a client's pings as such.
+    /// Writes a PING frame directly, because SwiftNIO sees a client's pings only as acknowledgements (see `HTTP2FrameAdapter`).
     func sendPing(_ data: HTTP2PingData, isAnswer: Bool) {
         HTTP2FrameAdapter.writeHeader(
             .ping, length: 8, flags: isAnswer ? HTTP2FrameAdapter.acknowledgement : 0, to: &output)
-        // As a collection, the data lacks its last byte.
+        // Write the data as an integer, because its `Collection` conformance omits the last byte.
         output.writeInteger(data.integer)
     }
 
-    /// Tells a client how many streams it may open. SwiftNIO keeps its own limit, so that a client that hasn't heard yet doesn't
-    /// lose its connection.
+    /// Tells a client how many streams it may open. SwiftNIO keeps its own limit, so that a client that hasn't received the new
+    /// value yet isn't disconnected.
     ///
-    /// - Parameter isFirst: `output` still starts with the server's first SETTINGS frame, whose first value this is.
+    /// - Parameter isFirst: whether `output` still starts with the server's initial SETTINGS frame, whose first value is then patched.
     func announce(streamsMaximum: Int, isFirst: Bool) {
         guard !isFirst else {
             output.setInteger(UInt32(streamsMaximum), at: output.readerIndex + 11)
@@ -188,7 +191,7 @@ final class HTTP2Codec {
             }
         }
 
-        /// The peer's errors appear as the GOAWAY or RST_STREAM that SwiftNIO sends for them.
+        /// Reports stream errors. The peer's errors are detected from the GOAWAY or RST_STREAM that SwiftNIO sends for them.
         func errorCaught(context: ChannelHandlerContext, error: any Error) {
             if let error = error as? NIOHTTP2Errors.StreamError {
                 codec.events.append(.unsendable(error.streamID))
@@ -207,8 +210,8 @@ final class HTTP2Codec {
 }
 
 extension Limits {
-    /// The concurrent streams of one HTTP/2 connection.
+    /// The maximum number of concurrent streams on one HTTP/2 connection.
     static let http2StreamsMaximum: Int = 1_024
-    /// HTTP/2's initial window.
+    /// HTTP/2's initial flow-control window for a stream.
     static let http2StreamWindowBytes: Int = 65_535
 }

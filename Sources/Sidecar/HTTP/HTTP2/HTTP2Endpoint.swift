@@ -1,6 +1,6 @@
-// An HTTP/2 connection of the HTTP process, with the buffers and the flow control of its streams.
+// An HTTP/2 connection of the HTTP process, with the buffers and flow control of its streams.
 //
-// A stream gets more window only as its counterpart passes the bytes on, so a stalled reader holds back its own stream and no other.
+// A stream's window grows only as its counterpart forwards the data, so a stalled reader blocks only its own stream.
 
 import NIOCore
 import NIOHPACK
@@ -13,17 +13,17 @@ final class HTTP2Stream {
         case trailers(HPACKHeaders)
     }
 
-    // The relay sets these, and clears them when the stream closes.
+    // The relay sets `call` and `counterpart`, and clears them when the stream closes.
     var call: HTTP2Call?
     var counterpart: HTTP2Stream?
 
-    /// The root stream's ID while a request waits to be sent.
+    /// The stream's ID, or the root stream's ID while the request is waiting to be sent.
     fileprivate(set) var id: HTTP2StreamID
     fileprivate(set) var isClosed: Bool = false
     fileprivate var head: (headers: HPACKHeaders, isEnd: Bool)?
     fileprivate var pending = ByteBuffer()
     fileprivate var ending: Ending?
-    /// The bytes that wait in SwiftNIO for the peer's window.
+    /// The number of bytes buffered in SwiftNIO until the peer's flow-control window opens.
     fileprivate var blockedByteCount: Int = 0
     fileprivate var window: Int = Limits.http2StreamWindowBytes
     fileprivate var hasReceivedEnd: Bool = false
@@ -53,18 +53,18 @@ final class HTTP2Endpoint {
         case headers(HTTP2Stream, HPACKHeaders, isEnd: Bool)
         case data(HTTP2Stream, ByteBuffer, isEnd: Bool)
         case closed(HTTP2Stream, Closure)
-        /// SwiftNIO has refused a request or the connection.
+        /// SwiftNIO has rejected a request or the connection as invalid.
         case invalid
-        /// A client asks whether its server is alive.
+        /// The client has sent a PING to check that the server is alive.
         case ping(HTTP2PingData)
-        /// A server ends the connection with ENHANCE_YOUR_CALM, and gives this reason.
+        /// The server has sent GOAWAY with ENHANCE_YOUR_CALM and this debug data.
         case complaint(ByteBuffer)
     }
 
     private(set) var streams: [HTTP2StreamID: HTTP2Stream] = [:]
-    /// Whether this client waits for the answer to a ping.
+    /// Whether this client is waiting for a PING acknowledgement.
     private(set) var isProbing: Bool = false
-    /// The stream limit that this server has announced. Before that it sends nothing, as a program that isn't there.
+    /// The stream limit that this server has announced. Until it is set the server sends nothing, like a program that isn't running.
     private(set) var announcedMaximum: Int?
     private var isLost: Bool = false
 
@@ -77,15 +77,18 @@ final class HTTP2Endpoint {
     private var sending: [HTTP2Stream] = []
     private var receiving: [HTTP2Stream] = []
     private var hasReceivedBytes: Bool = false
-    /// Nil until the peer's settings arrive. No request is sent before, because an HTTP/1 server might find another request in it.
+    /// The peer's stream limit, or nil until its settings arrive. No request is sent before then, because an HTTP/1 server might
+    /// parse a different request out of it.
     private(set) var streamsMaximum: Int?
     private var lastStream: HTTP2StreamID = .rootStream
-    /// The last stream of a GOAWAY that this server has sent, or this client has received.
+    /// The last stream ID and error code of the GOAWAY that this server has sent, or this client has received.
     private var goAway: (lastStream: HTTP2StreamID, code: HTTP2ErrorCode)?
 
-    /// A client that doesn't read must not make responses pile up. Only servers pause, so that two endpoints can't deadlock.
+    /// The amount of unsent output at which a server stops reading, so that responses can't pile up. Clients never pause, to
+    /// avoid deadlock.
     private static let pausingOutputBytes: Int = 1 << 20
-    /// Flow control keeps data below this, so only a flood of other frames reaches it.
+    /// The amount of unsent output at which the connection is aborted. Flow control keeps data below it, so only a flood of other
+    /// frames reaches it.
     private static let outputBytesMaximum: Int = 128 << 20
 
     init(_ mode: NIOHTTP2Handler.ParserMode, pipe: HTTPPipe) {
@@ -193,7 +196,8 @@ final class HTTP2Endpoint {
         }
     }
 
-    /// A GOAWAY with an error proves nothing, because some servers then name stream 0.
+    /// Classifies a stream's closure. A GOAWAY with an error doesn't prove that a request was unprocessed, because some servers
+    /// then report stream 0.
     private func closure(of id: HTTP2StreamID, _ code: HTTP2ErrorCode?) -> Closure {
         if let goAway, id > goAway.lastStream {
             return goAway.code == .noError ? .unprocessed : .connectionLost
@@ -218,7 +222,7 @@ final class HTTP2Endpoint {
 
     func answerPing(_ data: HTTP2PingData) { codec.sendPing(data, isAnswer: true) }
 
-    /// The request that has waited longest to be sent, with the end of its wait.
+    /// The request that has waited longest to be sent, with its deadline.
     var oldestUnstarted: (stream: HTTP2Stream, deadline: MonotonicTime, isAtLimit: Bool)? {
         guard let stream = unstarted.first else { return nil }
         let isAtLimit: Bool = streamsMaximum.map { streams.count >= $0 } ?? false
@@ -257,7 +261,7 @@ final class HTTP2Endpoint {
         stream.isQueued = true
     }
 
-    /// Sends the requests and the data that have room.
+    /// Sends queued requests and data, as far as the stream limit and backpressure allow.
     func sendQueued() {
         while streams.count < streamsMaximum ?? 0, !pipe.isCongested, let stream = unstarted.popFirst() {
             guard let head = stream.head.take() else { continue }
@@ -279,7 +283,8 @@ final class HTTP2Endpoint {
         sending.removeAll { !$0.isQueued }
     }
 
-    /// SwiftNIO gets one buffer of a stream at a time, so that many tiny frames can't take more memory than their bytes.
+    /// Passes a stream's pending data to SwiftNIO, one buffer at a time, so that many tiny frames can't use more memory than
+    /// their payload.
     private func sendPending(of stream: HTTP2Stream) {
         guard stream.isStarted, !stream.isClosed, stream.blockedByteCount == 0 else { return }
         let ending: HTTP2Stream.Ending? = stream.ending.take()
@@ -296,7 +301,7 @@ final class HTTP2Endpoint {
 
     /// Widens the windows of the streams whose counterparts have room, and writes all output to the pipe.
     func flush() {
-        // A few streams get large windows, and many get the initial one.
+        // Divide 4 MiB among the streams: a few streams get large windows, and many get the initial size.
         let target: Int = min(max((4 << 20) / max(1, streams.count), Limits.http2StreamWindowBytes), 1 << 20)
         receiving.removeAll { stream in
             stream.needsWindow = !stream.isClosed && !stream.hasReceivedEnd && stream.window < target / 2
@@ -316,9 +321,9 @@ final class HTTP2Endpoint {
 
     private func writeOutput() { if !isServer || announcedMaximum != nil { pipe.write(&codec.output) } }
 
-    // MARK: Ending
+    // MARK: Closing
 
-    /// - Parameter afterData: whether to send the data that has room first.
+    /// Resets a stream. If `afterData` is true, as much pending data as flow control allows is sent first.
     func reset(_ stream: HTTP2Stream, _ code: HTTP2ErrorCode, afterData: Bool = false) {
         guard !stream.isClosed else { return }
         if afterData {
@@ -339,9 +344,10 @@ final class HTTP2Endpoint {
         events.append(.closed(stream, closure))
     }
 
-    /// Asks the client to send further requests on a new connection.
+    /// Sends GOAWAY, so that the client sends further requests on a new connection.
     ///
-    /// - Parameter declined: unprocessed streams. The GOAWAY covers the latest of them, because some clients retry only those.
+    /// - Parameter declined: unprocessed streams. The GOAWAY marks the most recent of them as unprocessed, because some clients
+    ///   retry only those.
     func refuseNewStreams(including declined: [HTTP2Stream]) {
         guard !isClosing else { return }
         let ids: Set<HTTP2StreamID> = Set(declined.map(\.id))
@@ -351,7 +357,8 @@ final class HTTP2Endpoint {
         codec.sendGoAway(lastStream: last, .noError)
     }
 
-    /// Passes a server's complaint on. A gRPC client lengthens its keepalive interval when it reads `too_many_pings`.
+    /// Forwards a server's ENHANCE_YOUR_CALM to the client. A gRPC client lengthens its keepalive interval when it reads
+    /// `too_many_pings`.
     func complain(_ reason: ByteBuffer) {
         guard !isClosing else { return }
         goAway = (lastStream, .enhanceYourCalm)
@@ -366,7 +373,7 @@ final class HTTP2Endpoint {
         }
     }
 
-    /// Resets the connection without a word.
+    /// Resets the connection without sending GOAWAY.
     func abandon() {
         lose()
         events.removeAll()
@@ -383,6 +390,6 @@ final class HTTP2Endpoint {
 extension Limits {
     /// How long a request waits for a stream, if its client has exceeded the program's limit.
     static let http2LimitWait: MonotonicTime.Duration = .seconds(10)
-    /// How long a request waits for a program that hasn't sent its settings, or that doesn't read.
+    /// How long a request waits for a program that hasn't sent its settings or isn't reading.
     static let http2ProgramWait: MonotonicTime.Duration = .seconds(60)
 }

@@ -30,16 +30,17 @@ struct HTTP2FrameAdapter {
 
     private let isServer: Bool
     private var header = ByteBuffer()
-    /// The bytes that are left of the current payload, or of a client's preface.
+    /// The number of bytes remaining in the current frame's payload, or in a client's preface.
     private var remaining: Int
     private var isDropping: Bool = false
     /// The bytes to insert after the current payload.
     private var suffix: ByteBuffer?
     private var hasSettings: Bool = false
     private var lastStream: UInt32 = 0
-    /// The streams that a server has ended recently, in two generations.
+    /// The streams that the server has recently ended, in two generations so that old entries expire.
     private var ended: (new: Set<UInt32>, old: Set<UInt32>) = ([], [])
-    /// The stream that the current header block is moved to. The block can't be dropped, because it may change HPACK's table.
+    /// The ignored stream to which the current header block is redirected. The block can't be dropped, because it may update
+    /// HPACK's table.
     private var substitute: UInt32?
 
     init(isServer: Bool) {
@@ -47,7 +48,7 @@ struct HTTP2FrameAdapter {
         remaining = isServer ? 24 : 0
     }
 
-    /// Returns the input for SwiftNIO; nil if the peer's first frame isn't SETTINGS.
+    /// Rewrites the peer's bytes for SwiftNIO. Returns nil if the peer's first frame isn't SETTINGS.
     ///
     /// - Parameter ignoredStream: returns a stream whose headers SwiftNIO decodes and discards.
     mutating func adapt(_ bytes: UnsafeRawBufferPointer, ignoredStream: () -> UInt32?) -> ByteBuffer? {
@@ -92,7 +93,7 @@ struct HTTP2FrameAdapter {
         ended.new.insert(stream)
     }
 
-    /// - Parameter word: the frame's length and type.
+    /// Handles a frame header, and writes it to `output` unless the frame is dropped. `word` holds the frame's length and type.
     private mutating func startFrame(
         _ word: UInt32, flags: UInt8, stream: UInt32, in output: inout ByteBuffer
     ) {
@@ -103,7 +104,7 @@ struct HTTP2FrameAdapter {
         case .reset: isDropping = isServer && stream > lastStream
         case .ping where isServer:
             (isDropping, flags) = (flags & Self.acknowledgement != 0, Self.acknowledgement)
-        // SwiftNIO has had the acknowledgement of its own settings, and doesn't know of later ones.
+        // Drop SETTINGS acknowledgements: SwiftNIO has already received a synthetic one, and doesn't know about later settings.
         case .settings where flags & Self.acknowledgement != 0: isDropping = true
         case .settings where remaining <= Self.payloadBytesMaximum:
             // The last value of a setting wins. 3 is MAX_CONCURRENT_STREAMS, and 5 is MAX_FRAME_SIZE.
@@ -122,7 +123,8 @@ struct HTTP2FrameAdapter {
         if !isDropping { output.writeMultipleIntegers(word, flags, stream) }
     }
 
-    /// Writes one of SwiftNIO's buffers. Data is sent in small frames, so a larger buffer is a HEADERS frame.
+    /// Writes a buffer from SwiftNIO, splitting it into CONTINUATION frames if it is oversized. Only HEADERS can be, because data
+    /// is sent in small frames.
     static func write(_ buffer: ByteBuffer, to output: inout ByteBuffer) {
         var rest: ByteBuffer = buffer
         guard rest.readableBytes > headerBytes + payloadBytesMaximum,

@@ -1,4 +1,4 @@
-// Lets a client's pings tell whether the program is alive, and not only its sidecar.
+// Defers the acknowledgement of a client's HTTP/2 pings, so that it proves that the program is alive and not just its sidecar.
 
 import NIOHTTP2
 import Primitives
@@ -8,8 +8,8 @@ struct HTTP2Pings {
     var heardAt: MonotonicTime?
     private var waiting: [HTTP2PingData] = []
 
-    /// gRPC clients also ping after each burst of data, to estimate the bandwidth. Forwarded to an instance that has sent nothing,
-    /// those pings would make it end the connection.
+    /// How long after the program's last data a ping is acknowledged without probing. gRPC clients also ping after each burst of
+    /// data to estimate bandwidth, and an instance that has sent nothing would close the connection over such pings.
     private static let freshness: MonotonicTime.Duration = .milliseconds(500)
     private static let waitingMaximum: Int = 64
 
@@ -23,7 +23,7 @@ struct HTTP2Pings {
         for endpoint in busy.isEmpty ? [pool.current?.endpoint].compactMap({ $0 }) : busy { endpoint.probe() }
     }
 
-    /// Answers the waiting pings once every probed instance has answered, or is gone.
+    /// Acknowledges the waiting pings once every probed instance has responded or disconnected.
     mutating func answer(to caller: HTTP2Endpoint, _ pool: UpstreamPool) {
         guard !waiting.isEmpty, !pool.upstreams.contains(where: { $0.endpoint?.isProbing == true }) else {
             return

@@ -1,7 +1,8 @@
-// Relays HTTP/2 stream for stream. At the callee it checks each request, and at the caller it chooses an instance for each.
+// Relays HTTP/2 one stream at a time. On the callee's side it authorizes each request, and on the caller's side it chooses an
+// instance for each.
 //
-// The caller gets no SETTINGS before the program has sent its own, and then gets the program's stream limit. A client therefore
-// sees a missing or full server as it would without mesh, and waits or opens another connection.
+// The caller receives SETTINGS only after the program has sent its own, and gets the program's stream limit. So a client sees a
+// missing or full server as it would without mesh, and waits or opens another connection.
 
 import NIOCore
 import NIOHPACK
@@ -12,17 +13,18 @@ import SidecarProtocol
 final class HTTP2Relay: HTTPRelay {
     private let pool: UpstreamPool
     private let caller: HTTP2Endpoint
-    /// Nil at the caller.
+    /// The request rules to enforce on the callee's side, or nil on the caller's side.
     private var inspection: Inspection?
-    /// The streams to refuse at the end of this run.
+    /// The streams to reset with REFUSED_STREAM at the end of the current `run`.
     private var declined: [HTTP2Stream] = []
     private var now = MonotonicTime(nanoseconds: 0)
 
-    /// Set if the program doesn't speak HTTP/2. Requests get an error response until this time.
+    /// The time until which requests get an error response because the program doesn't speak HTTP/2; otherwise nil.
     private var wrongVersionUntil: MonotonicTime?
     private var pings = HTTP2Pings()
     private var restartCount: Int = 0
-    /// When a caller's first instance has to have sent its settings, if another instance could take its place.
+    /// The deadline for the first instance's SETTINGS, after which the caller's connection moves to another instance. Nil if
+    /// there is no alternative.
     private var settingsDueAt: MonotonicTime?
 
     var deadline: MonotonicTime? {
@@ -34,7 +36,7 @@ final class HTTP2Relay: HTTPRelay {
     private static let wrongVersion: LocalResponse = .badResponse(
         "it isn't HTTP/2; if the program uses another protocol, serve the port as tcp")
 
-    /// How often a request moves before any byte of it is sent.
+    /// The maximum number of times that a request, or a new connection, is moved to another upstream.
     private static let movesMaximum: Int = 3
     private static let settingsWait: MonotonicTime.Duration = .milliseconds(500)
 
@@ -85,21 +87,22 @@ final class HTTP2Relay: HTTPRelay {
         return false
     }
 
-    // MARK: The program's presence
+    // MARK: Waiting for the program's settings
 
     private func announceLimit() {
         let limit: Int? = pool.upstreams.reduce(nil) { least, upstream in
             upstream.endpoint?.streamsMaximum.map { min($0, least ?? $0) } ?? least
         }
-        // A client has to be able to read mesh's own errors.
+        // Announce a default limit after an error, so that the client can read mesh's error response.
         let hasError: Bool = caller.announcedMaximum == nil && (wrongVersionUntil != nil || caller.hasFailed)
         if let limit = limit ?? (hasError ? Limits.http2StreamsMaximum : nil) {
             caller.announce(streamsMaximum: limit)
         }
     }
 
-    /// A client sends no request before it has the settings, so the balancer wouldn't otherwise learn that an instance hangs.
-    /// The last attempt waits without a limit, because all instances may just be slow.
+    /// Switches to another instance if the current one hasn't sent its settings in time. A client sends no request before the
+    /// settings, so the balancer wouldn't otherwise detect the hang. The last attempt has no timeout, because all instances may
+    /// just be slow.
     private func leaveSilentInstance() {
         guard caller.announcedMaximum == nil, restartCount < Self.movesMaximum - 1, let silent = pool.current,
             silent.endpoint?.streamsMaximum == nil, pool.hasAlternative(to: silent)
@@ -116,7 +119,7 @@ final class HTTP2Relay: HTTPRelay {
         settingsDueAt = settingsDueAt ?? now + Self.settingsWait
     }
 
-    /// Tries another instance if the first has left before it spoke.
+    /// Returns whether an upstream remains, connecting to another instance if the previous one closed before sending its settings.
     private func findsProgram() -> Bool {
         guard declined.isEmpty else { return false }
         guard pool.upstreams.isEmpty else { return true }
@@ -126,7 +129,7 @@ final class HTTP2Relay: HTTPRelay {
         return true
     }
 
-    /// Ends a connection whose program has never spoken, in the way that the program's own port would.
+    /// Resets a connection whose program never responded, as a direct connection to the program's port would be.
     private func endWithoutProgram() -> Bool {
         for stream in caller.streams.values { if let call = stream.call.take() { detach(call) } }
         caller.abandon()
@@ -176,7 +179,8 @@ final class HTTP2Relay: HTTPRelay {
         case .closed(let stream, let closure):
             guard let call = stream.call.take() else { return }
             count(call, call.response?.outcome ?? .aborted)
-            // After an early response, the end of the request may still be on its way to the program.
+            // Don't reset a stream that finished normally: after an early response, the end of the request may still be in
+            // transit to the program.
             detach(call, resetting: closure != .finished)
         }
     }
@@ -268,7 +272,8 @@ final class HTTP2Relay: HTTPRelay {
         }
     }
 
-    /// A gRPC call is answered by its first message or its status, and counted by its status.
+    /// Records progress of a response. For load balancing, a gRPC call is answered by its first message or its status; metrics
+    /// count it by its status.
     private func noteAnswer(to call: HTTP2Call, isEnd: Bool) {
         guard let outcome = call.response?.outcome else { return }
         call.isResponseComplete = isEnd
@@ -278,7 +283,7 @@ final class HTTP2Relay: HTTPRelay {
 
     private func upstreamClosed(of call: HTTP2Call, _ closure: HTTP2Endpoint.Closure, wasSent: Bool) {
         guard let upstream = call.upstream else { return }
-        // A server that only renews its connection hasn't failed.
+        // An unprocessed or cancelled request doesn't count as a failure, because the server may just be recycling its connection.
         pool.settle(
             &call.ticket, closure == .unprocessed || closure == .reset(.cancel) ? .cancelled : .failed)
         detach(call)
@@ -340,13 +345,13 @@ final class HTTP2Relay: HTTPRelay {
         fail(call, .refused(refusal, caller: inspection.grant.caller))
     }
 
-    /// Leaves a request that no program has seen for the caller to send again, and doesn't count it.
+    /// Refuses a request that no program has seen, so that the client retries it. The request isn't counted in metrics.
     private func decline(_ call: HTTP2Call) {
         call.rule = nil
         declined.append(call.stream)
     }
 
-    /// Answers in place of the program, or ends the response that has started.
+    /// Sends mesh's own error response, or terminates the response if it has already started.
     private func fail(_ call: HTTP2Call, _ response: LocalResponse) {
         let stream: HTTP2Stream = call.stream
         detach(call)
@@ -356,7 +361,7 @@ final class HTTP2Relay: HTTPRelay {
         count(call, response.outcome)
         defer { call.isResponseComplete = true }
         if call.response != nil || call.isResponseComplete {
-            // Data that has lost its rule isn't delivered.
+            // Reset the stream unless gRPC trailers can end it, so that buffered data that is no longer authorized isn't delivered.
             guard call.isGRPC, !call.isResponseComplete,
                 stream.unsentByteCount == 0 || response.outcome == .aborted
             else {

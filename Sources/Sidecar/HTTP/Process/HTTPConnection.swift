@@ -4,24 +4,25 @@ import SidecarProtocol
 
 /// Moves the messages of one HTTP version between a caller's pipe and its upstreams.
 protocol HTTPRelay: AnyObject {
-    /// Does all work that is possible now. Returns false once the connection is over; the pipes that are left are then closed.
+    /// Does all work that is currently possible. Returns false once the connection is finished, after which the remaining pipes
+    /// are closed.
     func run(at now: MonotonicTime) -> Bool
-    /// Applies new rules, also to the requests in progress. `run` follows.
+    /// Applies new authorization rules, including to requests in progress. `run` is called afterwards.
     func adopt(_ grant: RequestGrant)
     var deadline: MonotonicTime? { get }
-    /// The program's bytes that are in neither pipe.
+    /// The number of bytes from the program that the relay itself is buffering, outside the pipes.
     var heldByteCount: Int { get }
 }
 
-/// A caller's connection in the HTTP process. Its first bytes select the relay; in both versions the client sends first.
+/// A caller's connection in the HTTP process. Its first bytes select the HTTP/1 or HTTP/2 relay, since the client speaks first in both.
 final class HTTPConnection {
     let pool: UpstreamPool
-    /// Nil for a connection that is balanced.
+    /// The request rules to enforce, or nil for a load-balanced outbound connection.
     private(set) var inspection: Inspection?
     private(set) var isOver: Bool = false
     var isScheduled: Bool = false
     private var relay: (any HTTPRelay)?
-    /// Input that is still ambiguous at this time counts as HTTP/1, whose own timeout then applies.
+    /// The time at which still-ambiguous input is treated as HTTP/1, whose own timeout then applies.
     private var selectionDeadline: MonotonicTime?
 
     private static let http2Prefix: [UInt8] = Array("PRI ".utf8)
@@ -35,7 +36,7 @@ final class HTTPConnection {
 
     var deadline: MonotonicTime? { relay?.deadline ?? selectionDeadline ?? pool.deadline }
 
-    /// The program's bytes that haven't returned to the sidecar yet.
+    /// The number of bytes from the program that haven't been sent back to the sidecar yet.
     var undeliveredByteCount: Int {
         let piped: Int =
             inspection == nil

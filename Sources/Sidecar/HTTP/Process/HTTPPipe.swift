@@ -7,16 +7,16 @@ import SidecarProtocol
 /// The HTTP process's end of one stream, which behaves like a non-blocking socket.
 final class HTTPPipe {
     let id: UInt32
-    /// The connection to run when something arrives; nil after `close`.
+    /// The connection to schedule when a frame arrives, or nil after `close`.
     var connection: HTTPConnection?
-    /// For an upstream: the preferred instance until `isOpened`, and then the one that was reached.
+    /// The callee instance of an upstream: the preferred one until `isOpened` is set, and then the one actually reached.
     var link: LinkID?
     var isOpened: Bool = false
     private(set) var input = ByteBuffer()
     private(set) var hasReceivedEnd: Bool = false
-    /// The other end has failed. The input that preceded the failure can still be read.
+    /// Whether the other end has reset the stream. Input that arrived before the reset can still be read.
     private(set) var isReset: Bool = false
-    /// The stream is over, so no frame is sent or received.
+    /// Whether the stream is fully closed, so that no more frames are sent or received.
     private(set) var isGone: Bool = false
 
     private unowned let worker: HTTPWorker
@@ -27,7 +27,7 @@ final class HTTPPipe {
     private var hasSentEnd: Bool = false
     private var closedAt: MonotonicTime?
 
-    /// A reset could destroy the last response, so input after `close` is discarded for this long first.
+    /// How long input is discarded after `close` before the stream is reset. An immediate reset could destroy the last response.
     private static let lingerTimeout: MonotonicTime.Duration = .seconds(10)
 
     init(_ id: UInt32, worker: HTTPWorker) {
@@ -55,7 +55,7 @@ final class HTTPPipe {
         return result
     }
 
-    /// Like `read`, for a `body` that takes all bytes.
+    /// Passes the next input to `body`, and consumes all of it.
     func take(_ body: (UnsafeRawBufferPointer) -> Void) {
         read {
             body($0)
@@ -74,7 +74,7 @@ final class HTTPPipe {
 
     // MARK: Writing
 
-    /// Takes all bytes. The caller should stop writing while the pipe `isCongested`.
+    /// Sends or buffers all of `bytes`. The caller should stop writing while `isCongested` is true.
     func write(_ bytes: UnsafeRawBufferPointer) {
         guard !bytes.isEmpty, !isFinished else { return }
         guard !isGone else {
@@ -111,15 +111,15 @@ final class HTTPPipe {
         if hasReceivedEnd { remove() }
     }
 
-    // MARK: Ending
+    // MARK: Closing
 
-    /// Sends a FIN after the output.
+    /// Half-closes the stream after the buffered output has been sent.
     func finish() {
         isFinished = true
         flush()
     }
 
-    /// Like `finish`, and discards all input.
+    /// Half-closes the stream like `finish`, and also discards all input.
     func close() {
         connection = nil
         closedAt = closedAt ?? worker.now
@@ -127,7 +127,7 @@ final class HTTPPipe {
         finish()
     }
 
-    /// Sends a reset after the output.
+    /// Sends the buffered output, then resets the stream.
     func reset() {
         while isCongested {
             window = Limits.httpWindowBytes
@@ -136,7 +136,7 @@ final class HTTPPipe {
         end(.workloadReset)
     }
 
-    /// Resets immediately, and drops all bytes that are on their way.
+    /// Resets the stream immediately, dropping all data in transit.
     func abort() { end(.protocolError) }
 
     private func end(_ reason: CloseReason) {
@@ -151,7 +151,7 @@ final class HTTPPipe {
         worker.remove(self)
     }
 
-    // MARK: From the sidecar
+    // MARK: Receiving from the sidecar
 
     func receive(_ frame: HTTPFrame) {
         worker.schedule(connection)
@@ -169,7 +169,8 @@ final class HTTPPipe {
             if hasSentEnd { remove() }
         case .reset(_, let reason):
             if !reason.allowsDelivery { (input, hasReceivedEnd) = (ByteBuffer(), false) }
-            // A peer that has ended its stream and exited hasn't failed.
+            // A reset after the end of the stream isn't a failure, unless the workload caused it, because the peer may simply
+            // have exited.
             isReset = !hasReceivedEnd || reason == .workloadReset
             remove()
         }

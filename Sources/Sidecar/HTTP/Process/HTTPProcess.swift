@@ -1,4 +1,5 @@
-// The process `mesh-sidecar http`, which parses requests and responses. It has no keys, no files, and no socket but its channel.
+// The `mesh-sidecar http` process, which parses requests and responses. It has no keys, no files, and no socket except its
+// channel to the sidecar.
 
 import CLinuxShims
 import Glibc
@@ -19,7 +20,8 @@ final class HTTPProcess: HTTPChannelDelegate {
     /// Serves until the sidecar closes the channel.
     static func run() -> Never {
         signal(SIGPIPE, SIG_IGN)
-        // A service manager may signal all processes at once, and the program's last responses must still be delivered.
+        // Ignore SIGTERM, because a service manager may signal all processes at once while the program's last responses must
+        // still be delivered.
         signal(SIGTERM, SIG_IGN)
         mesh_set_parent_death_signal(0)
         mesh_tune_allocator()
@@ -28,7 +30,7 @@ final class HTTPProcess: HTTPChannelDelegate {
             do throws(SystemError) {
                 let process = try HTTPProcess(SocketEvents(eventLoop: loop))
                 try confine()
-                // The object lives until the process exits.
+                // Retain the object until the process exits.
                 _ = Unmanaged.passRetained(process)
                 process.worker.send(.started(version: HTTPReport.version, process: getpid()))
                 process.idleMemory.worked()
@@ -89,7 +91,7 @@ extension Confinement {
 
 extension SystemCalls {
 
-    /// With MSG_FASTOPEN, sending could connect an inherited socket to another address.
+    /// MSG_FASTOPEN, which is forbidden because a send with it could connect an inherited socket to another address.
     private static let fastOpen: Int32 = 0x2000_0000
 
     fileprivate static let http: [SystemCall] =

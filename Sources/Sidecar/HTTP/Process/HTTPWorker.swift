@@ -3,7 +3,7 @@ import NIOCore
 import Primitives
 import SidecarProtocol
 
-/// The state of the HTTP process: it follows the sidecar's frames, runs the connections, and reports. It performs no I/O.
+/// The state machine of the HTTP process: handles the sidecar's frames, runs the connections, and sends reports. It performs no I/O.
 final class HTTPWorker {
     private struct Series: Hashable {
         let grant: Int
@@ -12,7 +12,7 @@ final class HTTPWorker {
 
     let channel: any HTTPFrameSink
     private(set) var now: MonotonicTime
-    /// The retries that the sidecar doesn't have yet.
+    /// The number of retries not yet reported to the sidecar.
     var retries: UInt64 = 0
     private var grants: [Int: RequestGrant] = [:]
     private var routes: [Int: BalancedRoute] = [:]
@@ -22,11 +22,11 @@ final class HTTPWorker {
     private var scheduled: [HTTPConnection] = []
     /// The connections that have, or recently had, a deadline.
     private var timed: [ObjectIdentifier: HTTPConnection] = [:]
-    /// For each unanswered `sync`, whether it asks for the backlog.
+    /// The pending `sync` requests. Each value is whether the request asks for the backlog.
     private var syncs: [Bool] = []
-    /// The counts that the sidecar doesn't have yet.
+    /// The request counts not yet reported to the sidecar.
     private var counts: [Series: RequestCounts] = [:]
-    /// The refusals that were reported since `refusalsSince`, by grant.
+    /// The number of refusals since `refusalsSince`, keyed by grant number, for rate limiting.
     private var refusals: [Int: Int] = [:]
     private var refusalsSince: MonotonicTime
 
@@ -40,7 +40,7 @@ final class HTTPWorker {
 
     func send(_ report: HTTPReport) { channel.send(.message(report.encoded)) }
 
-    // MARK: From the sidecar
+    // MARK: Receiving from the sidecar
 
     func receive(_ frame: HTTPFrame) throws {
         switch frame {
@@ -89,7 +89,7 @@ final class HTTPWorker {
         schedule(connection)
     }
 
-    // MARK: Running
+    // MARK: Running connections
 
     func schedule(_ connection: HTTPConnection?) {
         guard let connection, !connection.isScheduled else { return }
@@ -119,7 +119,7 @@ final class HTTPWorker {
         }
     }
 
-    /// Handles deadlines, and reports. Returns whether it must be called again even if no frame arrives.
+    /// Handles expired deadlines and reports counters. Returns whether it must be called again even if no frame arrives.
     func tick(at now: MonotonicTime) -> Bool {
         for connection in timed.values where connection.deadline.map({ $0 <= now }) == true {
             schedule(connection)
@@ -130,7 +130,7 @@ final class HTTPWorker {
         return !timed.isEmpty
     }
 
-    /// The program's bytes that haven't returned to the sidecar yet, including those of closed pipes.
+    /// The number of bytes from the program that haven't been sent back to the sidecar yet, including those in closed pipes.
     private var backlog: Int {
         connections.values.reduce(0) { $0 + $1.undeliveredByteCount }
             + pipes.values.reduce(0) { $0 + ($1.connection == nil ? $1.unsentByteCount : 0) }
@@ -182,7 +182,7 @@ final class HTTPWorker {
 }
 
 extension Limits {
-    /// The refusals of one caller at one port that are recorded in each period. A scanner must not displace all other records.
+    /// The maximum number of refusals recorded per caller and port in each period, so that a scanner can't displace all other records.
     static let requestRecordsMaximum: Int = 100
     static let requestRecordsPeriod: MonotonicTime.Duration = .seconds(10)
 }

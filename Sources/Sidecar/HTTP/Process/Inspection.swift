@@ -3,7 +3,7 @@ import SidecarProtocol
 import Workloads
 
 enum RequestEvent: Equatable {
-    /// The latency is nil unless the program has responded.
+    /// A finished request, for the metrics. The latency is nil unless the program has responded.
     case counted(rule: String, RequestOutcome, latency: MonotonicTime.Duration?)
     case refused(request: String, RequestRefusal, isEnforced: Bool = true)
 
@@ -12,13 +12,13 @@ enum RequestEvent: Equatable {
             request: RequestEvent.text(method, target), refusal, isEnforced: isEnforced)
     }
 
-    /// The request as records show it. An invalid method may be any text, and is left out.
+    /// Formats a request for flow records. An invalid method is replaced with `?`, because it could be arbitrary text.
     static func text(_ method: String, _ target: [UInt8]) -> String {
         "\(RequestMethod.isValid(method) ? method : "?") \(RequestPath.printable(target))"
     }
 }
 
-/// The caller and the rules of a connection to the program.
+/// The caller's identity and request rules for an inbound HTTP connection to the program.
 struct Inspection {
     let origin: HTTPOrigin
     var grant: RequestGrant

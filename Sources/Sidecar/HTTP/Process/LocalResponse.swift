@@ -5,7 +5,7 @@ import SidecarProtocol
 /// A response that mesh sends in place of the program.
 enum LocalResponse {
     case refused(RequestRefusal, caller: String)
-    /// The reasons are fixed texts, which go to the client and into a record.
+    /// The request is malformed. The reason is a fixed message, which is sent to the client and recorded.
     case malformed(String)
     case timeout
     case oversized
@@ -53,7 +53,8 @@ enum LocalResponse {
         }
     }
 
-    /// The record of this response; nil if the rules have caused it, and have their own record, or if the program has left.
+    /// The failure to record for this response. Nil for a refusal by the rules, which is recorded separately, or if the program
+    /// has disconnected.
     var failure: RequestRefusal? {
         switch self {
         case .refused, .unavailable: nil

@@ -1,9 +1,10 @@
-// The connections that carry one caller's requests onwards: at the callee the one to the program, and at the caller one for each
-// instance in use. They are never shared between callers, so they keep the caller's address and end with its connection.
+// The upstream connections that carry one caller's requests: the connection to the program on the callee's side, or one per
+// instance in use on the caller's side. They are never shared between callers, so they keep the caller's address and close with
+// its connection.
 //
-// An HTTP/1 connection occupies a worker of many servers, also while it is idle. A caller's connection therefore has one upstream,
-// and stays with its instance while that is a fair choice. Only a caller with fewer connections than the callee has instances
-// keeps spare upstreams, so that its requests still take turns.
+// In many servers an HTTP/1 connection occupies a worker even while idle. So a caller's connection normally has one upstream, and
+// stays with its instance while that keeps the load balanced. Only a caller with fewer connections than the callee has instances
+// keeps spare upstreams, so that its requests still rotate among them.
 
 import Identity
 import Primitives
@@ -13,7 +14,7 @@ import SidecarProtocol
 final class BalancedRoute {
     var balancer: RequestBalancer
     fileprivate var connectionCount: Int = 0
-    /// The HTTP/1 upstreams beyond the first of each connection.
+    /// The total number of HTTP/1 upstreams beyond the first of each connection.
     fileprivate var spareCount: Int = 0
 
     init(_ route: RequestRoute) { balancer = RequestBalancer(route) }
@@ -23,12 +24,12 @@ final class BalancedRoute {
 
 final class Upstream {
     let pipe: HTTPPipe
-    /// Nil for HTTP/1.
+    /// The HTTP/2 connection state, or nil for HTTP/1.
     var endpoint: HTTP2Endpoint?
     /// Whether an HTTP/1 request is in progress.
     var isInUse: Bool = false
     fileprivate var requestCount: Int = 0
-    /// The instance at which the balancer counts this upstream.
+    /// The instance to which the balancer currently attributes this upstream.
     fileprivate var countedLink: LinkID?
     fileprivate var usedAt = MonotonicTime(nanoseconds: 0)
 
@@ -36,7 +37,8 @@ final class Upstream {
 
     fileprivate var isIdle: Bool { endpoint?.isIdle ?? !isInUse }
 
-    /// Unrequested bytes on an HTTP/1 connection would pass for the next response.
+    /// Whether the upstream can take another request. An HTTP/1 connection with unsolicited input can't, because it would be
+    /// mistaken for the next response.
     fileprivate var takesRequests: Bool {
         !pipe.hasEnded && (endpoint?.takesStreams ?? (requestCount == 0 || !pipe.hasInput))
     }
@@ -44,12 +46,12 @@ final class Upstream {
 
 final class UpstreamPool {
     let caller: HTTPPipe
-    /// Nil at the callee.
+    /// The load balancer for the callee's port, or nil on the callee's side.
     let route: BalancedRoute?
     private(set) var upstreams: [Upstream] = [] { didSet { countSpares() } }
-    /// Set for HTTP/2, whose connections keep an upstream to each instance.
+    /// Whether the connection uses HTTP/2, and so keeps an upstream to each instance.
     var isMultiplexed: Bool = false
-    /// When the caller's connection ends, because it has no upstream left.
+    /// When to close the caller's connection because it has no upstream left; nil while it has one.
     private(set) var deadline: MonotonicTime?
 
     private unowned let worker: HTTPWorker
@@ -58,9 +60,11 @@ final class UpstreamPool {
     private var wasLastReset: Bool = false
     private var spareCount: Int = 0
 
-    /// A spare upstream ends after this much idle time. The client doesn't know its age, and so can't avoid the server's timeout.
+    /// How long a spare upstream may stay idle before it is closed. The client doesn't know its age, and so can't avoid the
+    /// server's idle timeout.
     private static let staleAge: MonotonicTime.Duration = .seconds(1)
-    /// How long the caller's connection outlasts an upstream that the program has closed, and one whose instance has left.
+    /// How long the caller's connection stays open after the program closes its last upstream. `replacedTimeout` applies if the
+    /// instance has left.
     private static let closedTimeout: MonotonicTime.Duration = .seconds(2)
     private static let replacedTimeout: MonotonicTime.Duration = .seconds(60)
 
@@ -85,14 +89,16 @@ final class UpstreamPool {
         upstream.countedLink = link
     }
 
-    /// Connects before the first request, so that the program's refusals and timeouts apply as they do without balancing.
+    /// Opens an upstream before the first request, so that the program's refusals and timeouts apply as they would without balancing.
     func start() { if latest == nil { _ = restart() } }
 
     func hasAlternative(to upstream: Upstream) -> Bool {
         upstream.pipe.isOpened && route?.balancer.hasOpenInstance(besides: upstream.pipe.link) == true
     }
 
-    /// - Parameter failed: an upstream whose instance hasn't spoken, which counts as a failed request.
+    /// Opens a new upstream to an instance chosen by the balancer.
+    ///
+    /// - Parameter failed: an upstream whose instance never responded, which counts as a failed request.
     func restart(insteadOf failed: Upstream? = nil) -> Upstream {
         var ticket: RequestBalancer.Ticket? = route?.balancer.start(on: failed?.pipe.link, at: worker.now)
         settle(&ticket, .failed)
@@ -113,7 +119,7 @@ final class UpstreamPool {
 
     // MARK: Requests
 
-    /// Returns the upstream for a request; nil if the program's connection takes no more requests.
+    /// Returns the upstream for the next request, or nil if the connection to the program accepts no more requests.
     func choose(insteadOf failed: Upstream? = nil) -> (upstream: Upstream, ticket: RequestBalancer.Ticket?)? {
         guard let route else { return upstreams.first(where: \.takesRequests).map { ($0, nil) } }
         let now: MonotonicTime = worker.now
@@ -152,7 +158,7 @@ final class UpstreamPool {
         if let ticket = ticket.take() { route?.balancer.finish(ticket, result, at: worker.now) }
     }
 
-    /// - Parameter request: as records show it.
+    /// Reports to the sidecar that a request timed out in the queue. `request` is formatted as in flow records.
     func reportExpiry(of request: String, _ reason: String) {
         worker.send(.expired(connection: route == nil ? nil : caller.id, request: request, reason: reason))
     }
@@ -166,7 +172,7 @@ final class UpstreamPool {
             || hasLeft(upstream)
     }
 
-    /// Whether the upstream's host has stopped responding, while another instance could answer.
+    /// Returns whether the upstream's host has stopped responding while another instance is available.
     func isStranded(_ upstream: Upstream) -> Bool {
         guard let route, upstream.pipe.isOpened, route.balancer.state(of: upstream.pipe.link) == .unresponsive
         else { return false }
@@ -181,9 +187,9 @@ final class UpstreamPool {
         upstream.pipe.connection != nil && upstream.takesRequests && !hasLeft(upstream)
     }
 
-    // MARK: Ending
+    // MARK: Closing
 
-    /// Closes the idle upstreams that get no more requests. An instance that is being replaced waits for this.
+    /// Closes idle upstreams that will get no more requests. An instance that is being replaced waits for them to close.
     func closeUnused() {
         for upstream in upstreams where upstream.isIdle {
             if !isUsable(upstream) || isSurplus(upstream)
@@ -199,7 +205,7 @@ final class UpstreamPool {
         return worker.now - upstream.usedAt >= Self.staleAge || route.spareCount > route.sparesMaximum
     }
 
-    /// When `closeUnused` has a spare upstream to close.
+    /// When `closeUnused` will next have a spare upstream to close, or nil if there is none.
     var spareDeadline: MonotonicTime? {
         spareCount == 0 ? nil : upstreams.compactMap { $0 === latest ? nil : $0.usedAt + Self.staleAge }.min()
     }
@@ -222,7 +228,7 @@ final class UpstreamPool {
 
     var isExpired: Bool { deadline.map { $0 <= worker.now } ?? false }
 
-    /// Returns false if a caller without a request is to end, in the way that its last upstream did.
+    /// Returns whether an idle caller's connection should stay open. If not, and its last upstream was reset, it is reset too.
     func keepsIdleCaller() -> Bool {
         closeUnused()
         if isExpired, wasLastReset { caller.reset() }
