@@ -1,24 +1,25 @@
-// A program from another tool's file, in the terms of a spec. Pure: readers get the host's facts as an argument.
+// A program read from another tool's file, such as a systemd unit or Procfile, described in mesh's terms. The parsers do no I/O
+// themselves, and receive `HostFacts` instead.
 
 import Identity
 import Primitives
 import Workloads
 
 package struct PlannedProgram: Hashable, Sendable {
-    /// As the file calls it.
+    /// The program's name in the source file.
     package var name: String
     package var command: [String]
     package var environment: [String] = []
-    /// Nil for the file's own directory.
+    /// The working directory, or nil for the directory of the source file.
     package var directory: String?
-    /// A Unix user, where one is named.
+    /// The Unix user to run as, if the file specifies one.
     package var user: String?
     package var restart = WorkloadSpec.Restart.always
     package var timeout = Limits.endingDuration
     package var preparation = Preparation()
-    /// Keys of mesh's own config with their values, in the order in which they stand.
+    /// Keys of mesh's own config with their values, in file order.
     package var settings: [Setting] = []
-    /// Notes on the lines that can't be followed as written.
+    /// Notes about the lines that mesh can't apply as written.
     package var notes: [FileNote] = []
 
     package init(name: String, command: [String]) {
@@ -37,7 +38,7 @@ package struct PlannedProgram: Hashable, Sendable {
             self.line = line
         }
 
-        /// The default settings: programs that shared a host go on reaching each other.
+        /// Returns the default settings that let programs that shared a host still reach each other, omitting keys that `others` sets.
         static func open(beside others: [Setting]) -> [Setting] {
             [("serves", "any"), ("accepts", "*")].filter { setting in !others.contains { $0.key == setting.0 }
             }
@@ -46,11 +47,11 @@ package struct PlannedProgram: Hashable, Sendable {
     }
 }
 
-/// Something to know about one line of a file.
+/// An error or remark about one line of a file.
 package struct FileNote: Error, Hashable, Sendable {
-    /// Nil for the file that was named.
+    /// The file's path, or nil for the file that the user specified.
     package let file: String?
-    /// From 1.
+    /// The line number, starting at 1.
     package let line: Int
     package let error: ConfigurationError
 
@@ -65,13 +66,13 @@ package struct FileNote: Error, Hashable, Sendable {
     }
 }
 
-/// The facts about the host that readers need.
+/// The information about the host that the file parsers need.
 package struct HostFacts {
     package var hostName: String
     package var userName: String
     package var userID: UInt32
     package var home: String
-    /// The content of a file, a text in UTF-8; nil where it can't be read.
+    /// Returns the contents of a UTF-8 text file, or nil if it can't be read.
     package var read: (String) -> [UInt8]?
     /// Lists a directory.
     package var list: (String) -> [String]
@@ -90,7 +91,7 @@ package struct HostFacts {
 }
 
 extension HostFacts {
-    /// By /etc/passwd.
+    /// Looks up a user's group id and home directory in /etc/passwd.
     func account(_ name: String) -> (group: String, home: String)? {
         guard let file = read("/etc/passwd") else { return nil }
         for line in file.split(separator: UInt8(ascii: "\n")) {
@@ -103,7 +104,7 @@ extension HostFacts {
 }
 
 package enum ProgramName {
-    /// Makes a valid workload name: `redis-server@a_b` is `redis-server-a-b`.
+    /// Converts `name` to a valid workload name, so that `redis-server@a_b` becomes `redis-server-a-b`.
     package static func label(_ name: String) -> String {
         let mapped = name.lowercased().utf8.map { byte -> UInt8 in
             let isPlain =

@@ -1,10 +1,10 @@
-// The fields of each kind of object, but for those of a Pod.
+// The table of fields for each kind of Kubernetes object, except the fields of a Pod's spec.
 
 import Primitives
 import Workloads
 
 extension ManifestKind {
-    /// In the order in which they are read.
+    /// The fields of this kind of object, in the order in which they are read.
     package var fields: [ManifestField] {
         switch self {
         case .pod: ManifestField.object(ManifestField.pod)
@@ -32,7 +32,7 @@ extension ManifestKind {
         }
     }
 
-    /// How the object as a whole is handled, if not as written.
+    /// How mesh handles an object of this kind as a whole.
     var fate: ComposeKey.Fate {
         switch self {
         case .serviceAccount: .otherwise("a program's identity is its workload's name")
@@ -42,7 +42,9 @@ extension ManifestKind {
 }
 
 extension ManifestField {
-    /// - Parameter spec: nil where the kind has none.
+    /// Returns the top-level fields of an object.
+    ///
+    /// - Parameter spec: the fields of its `spec`, or nil if the kind has no `spec`.
     static func object(_ spec: [ManifestField]?) -> [ManifestField] {
         let frame = [
             ManifestField("apiVersion"), ManifestField("kind"),

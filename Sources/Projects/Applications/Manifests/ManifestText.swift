@@ -1,4 +1,4 @@
-// Texts of manifests: quantities, references to variables, and templates that nobody has rendered.
+// Parses strings in Kubernetes manifests: quantities, variable references, and unrendered templates.
 
 import Primitives
 
@@ -11,13 +11,13 @@ package enum ManifestText {
         ("E", 1e18), ("", 1),
     ]
 
-    /// `500m` is a half; nil for what isn't a quantity.
+    /// Parses a Kubernetes quantity, such as `500m` for 0.5. Returns nil if `text` isn't a quantity.
     static func quantity(_ text: String) -> Double? {
         let digits = text.prefix { $0.isASCII && ($0.isNumber || $0 == ".") }
         let unit = text.dropFirst(digits.count)
         guard let count = Double(digits) else { return nil }
         if let factor = units.first(where: { $0.0 == unit })?.1 { return count * factor }
-        // `129e6`
+        // Otherwise accept exponent notation, such as `129e6`.
         guard let first = unit.first, "eE".contains(first), let exponent = Int(unit.dropFirst()),
             (-18...18).contains(exponent), let whole = Double("\(digits)e\(exponent)")
         else { return nil }
@@ -26,7 +26,7 @@ package enum ManifestText {
 
     // MARK: Variables
 
-    /// `$(NAME)` becomes its value where there is one, and `$$(NAME)` the text `$(NAME)`.
+    /// Replaces each `$(NAME)` with the variable's value if it is defined, and each `$$(NAME)` with the literal `$(NAME)`.
     static func expand(_ text: String, _ variables: [String]) -> String {
         guard text.utf8.contains(UInt8(ascii: "$")) else { return text }
         var result = ""
@@ -55,7 +55,7 @@ package enum ManifestText {
         return result + rest
     }
 
-    /// Sets a variable, and takes away what it was before.
+    /// Sets a variable in a list of `NAME=value` entries, replacing any earlier definition.
     static func set(_ variables: inout [String], _ name: String, _ value: String) {
         variables.removeAll { $0.hasPrefix(name + "=") }
         variables.append("\(name)=\(value)")
@@ -67,8 +67,8 @@ package enum ManifestText {
         "this is a template ({{ … }}), which must be rendered first",
         fix: "apply the output of helm template NAME CHART")
 
-    /// The first line that only a template engine understands; nil where there is none. Files hold templates of other
-    /// tools as well, so that only helm's own words count.
+    /// Returns the number of the first line with Helm template syntax, or nil if there is none. Matches only Helm's own keywords,
+    /// because manifests may contain templates for other tools.
     package static func templateLine(in text: String) -> Int? {
         guard text.contains("{{") else { return nil }
         let words = [

@@ -1,4 +1,4 @@
-// NetworkPolicy objects as they are written.
+// Parses Kubernetes NetworkPolicy objects.
 
 import Identity
 import Primitives
@@ -95,7 +95,7 @@ extension NetworkPolicies {
 }
 
 extension IPNetwork {
-    /// The network minus `hole`: the sibling half at each prefix length down to the hole.
+    /// Returns the networks that cover this network except `hole`: the sibling half at each prefix length down to the hole.
     func without(_ hole: IPNetwork) -> [IPNetwork] {
         guard hole.address.isIPv4 == address.isIPv4 else { return [self] }
         if hole.length <= length { return hole.contains(start) ? [] : [self] }
@@ -115,7 +115,9 @@ extension IPNetwork {
 }
 
 extension IPAddress {
-    /// - Parameter bit: counted from 1, the first one.
+    /// Returns the address with one bit inverted.
+    ///
+    /// - Parameter bit: the bit's position, where 1 is the most significant bit.
     fileprivate func flipped(bit: UInt8) -> IPAddress {
         if let number = v4 { return IPAddress(v4: number ^ (1 << (32 - UInt32(bit)))) }
         return bit <= 64

@@ -1,27 +1,27 @@
-// NetworkPolicies as `accepts`, `calls` and `egress`: which callers may reach workloads, and where workloads may connect.
+// Translates NetworkPolicies into `accepts`, `calls` and `egress`: which callers may reach a workload, and where it may connect.
 //
 // Theory of operation
 //
-//   As in a cluster, a workload that no policy selects for a direction is open there. One that is selected may do what
-//   any of these policies names, and nothing else; the caller's own and the callee's own both have to permit a flow.
-//   Labels are looked at here, once, over all objects of the files. The configurations that come out of it name
-//   workloads, whose certificates prove these names.
+//   As in Kubernetes, a workload that no policy selects for a direction is unrestricted in that direction. A selected workload
+//   may do only what one of its policies allows, and both the caller's and the callee's policies must allow a flow.
+//   Labels are evaluated once, here, over all objects in the files. The resulting configurations refer to workloads by
+//   name, and certificates prove these names.
 //
-//   A policy's ports are the program's own. Callers may dial others that a Service leads there: those are named, too.
+//   A policy's ports are the program's own. Service ports that map to them, which callers may dial, are allowed too.
 
 import Identity
 import Primitives
 import Workloads
 
-/// A workload as policies see it.
+/// A workload's name, labels and ports, against which network policies are evaluated.
 struct PolicyMember {
     var name: WorkloadName
     var labels: [String: String]
     var ports: [PodReader.Port]
-    /// Ports that a Service leads to another one of the program's.
+    /// Maps each Service port that has a different target to the program's own port.
     var targets: [ServicePort: UInt16] = [:]
 
-    /// The ports that callers may dial, as far as the files tell.
+    /// The ports that callers may dial, as far as the manifests declare them.
     var dialled: Set<ServicePort> { Set(ports.map(\.port)).union(targets.keys) }
 
     func own(_ port: ServicePort) -> ServicePort {
@@ -31,14 +31,14 @@ struct PolicyMember {
 
 struct NetworkPolicies {
     enum Peer {
-        /// Nil for the policy's own namespace, or for all Pods.
+        /// A selection of Pods. A nil `namespaces` means the policy's own namespace, and a nil `pods` means all Pods.
         case pods(namespaces: LabelSelector?, pods: LabelSelector?)
         case addresses([IPNetwork])
     }
 
     struct OpenPort {
         var `protocol`: FlowProtocol
-        /// Nil for all, or for a name.
+        /// The port range, or nil if the entry covers all ports or refers to a port by name.
         var range: ClosedRange<UInt16>?
         var name: String?
 
@@ -50,16 +50,16 @@ struct NetworkPolicies {
     }
 
     struct Rule {
-        /// Empty for everybody.
+        /// The allowed peers. Empty means all peers.
         var peers: [Peer]
-        /// Empty for all.
+        /// The allowed ports. Empty means all ports.
         var ports: [OpenPort]
     }
 
     struct Policy {
         var namespace: String
         var subject: LabelSelector
-        /// Nil where it says nothing of that direction.
+        /// The ingress rules, or nil if the policy doesn't restrict that direction. Likewise for `egress`.
         var ingress: [Rule]?
         var egress: [Rule]?
 
@@ -68,11 +68,11 @@ struct NetworkPolicies {
         }
     }
 
-    /// Ports that are dialled; nil for all.
+    /// A set of port numbers that callers dial, where nil means all ports.
     typealias Numbers = Set<UInt16>?
 
     private(set) var policies: [Policy] = []
-    /// The IPv6 blocks of egress rules, which have no effect.
+    /// The findings about IPv6 blocks in egress rules, which have no effect.
     private(set) var findings: [ComposeFinding] = []
     private let labels: (String) -> [String: String]
 
@@ -113,7 +113,8 @@ struct NetworkPolicies {
         }
         return (
             found.map { .init(from: $0.from, ports: $0.ports?.sorted() ?? []) },
-            // If no caller is allowed yet, a changed policy can open the ports while the program runs.
+            // If no port is allowed yet, serve the declared ports anyway, so that a changed policy can open them while the
+            // program runs.
             served.map { ($0.isEmpty ? member.dialled : $0).sorted() } ?? [.any]
         )
     }
@@ -147,7 +148,7 @@ struct NetworkPolicies {
 
     // MARK: Callees
 
-    /// Whom `member` may call on which ports, and its ways out of the mesh.
+    /// Returns the workloads and ports that `member` may call, and its egress rules for destinations outside the mesh.
     func calls(
         _ member: PolicyMember, among others: [PolicyMember]
     ) -> (calls: [WorkloadConfiguration.Call], egress: [WorkloadConfiguration.Egress]) {
@@ -197,7 +198,8 @@ struct NetworkPolicies {
             }
     }
 
-    /// Lines of `egress`. Destinations that no program may reach by a network are left out, as they can't be named.
+    /// Builds the `egress` rules for `locations` and `ports`. Skips destinations that no program may reach through a network
+    /// rule, because `egress` can't express them.
     private static func ways(_ locations: [String], _ ports: [OpenPort]) -> [WorkloadConfiguration.Egress] {
         let ranges = ports.isEmpty ? [nil] : ports.filter { $0.name == nil }.map(\.range)
         return locations.flatMap { location in
@@ -208,9 +210,9 @@ struct NetworkPolicies {
         }
     }
 
-    // MARK: The world outside
+    // MARK: Clients outside the mesh
 
-    /// The clients that a published port accepts: nil for all, empty for none.
+    /// Returns the client networks that a published port accepts: nil for all clients, and empty for none.
     func clients(of member: PolicyMember, at port: ServicePort) -> [IPNetwork]? {
         let rules = policies.filter { $0.selects(member) }.compactMap(\.ingress)
         guard !rules.isEmpty else { return nil }
@@ -225,11 +227,11 @@ struct NetworkPolicies {
 
     // MARK: Ports
 
-    /// The ports that callers dial to reach those that a rule opens; nil for all.
+    /// Returns the ports that callers dial to reach the ports that a rule allows, or nil for all ports.
     static func dialled(at member: PolicyMember, by open: [OpenPort]) -> Set<ServicePort>? {
         guard !open.isEmpty else { return nil }
         var found = member.dialled
-        // Ports that the files don't name may be there all the same, unless the number is another protocol's.
+        // Include undeclared ports, which the program may listen on anyway, unless the number is declared for another protocol.
         for port in open {
             guard let range = port.range, range.count <= Limits.composePortsMaximum else { continue }
             for number in range where !member.dialled.contains(where: { $0.port == number }) {

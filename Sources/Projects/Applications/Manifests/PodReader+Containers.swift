@@ -1,5 +1,5 @@
-// The containers of a Pod: one is its workload's own program, and several are programs of that workload, which share its
-// network and its sidecar.
+// Reads a Pod's containers. A single container becomes the workload's own program. Several become programs of one workload, and
+// share its network and sidecar.
 
 import Primitives
 import Workloads
@@ -16,20 +16,21 @@ extension PodReader {
         for item in containers {
             var program = try program(item)
             program.needs = needs
-            // A Job that fails is tried again as a whole, unless its policy says otherwise.
+            // Don't restart a Job's containers individually unless its policy is `OnFailure`, because a failed Job is retried as
+            // a whole.
             program.restart = policy == "OnFailure" ? .onFailure : isJob ? .never : configuration.restart
             programs.append(program)
         }
     }
 
-    /// Each init container starts once the one before it has succeeded or, where it goes on beside the others, has started.
+    /// Reads `initContainers`. Each starts once the previous one has succeeded or, if that one keeps running, has started.
     mutating func readFirstContainers(_ value: ComposeValue) throws(FileNote) {
         for item in value.items {
             var program = try program(item)
             program.needs = needs
             program.isHelper = item["restartPolicy"]?.text == "Always"
             program.restart = program.isHelper ? .always : policy == "Never" ? .never : .onFailure
-            // An ordinary init container has ended when the others begin.
+            // Exclude an ordinary init container's limits from the sum, because it has exited before the other containers start.
             if !program.isHelper { containerLimits.removeLast() }
             firstPrograms.append(program)
         }
@@ -71,7 +72,7 @@ extension PodReader {
         return program
     }
 
-    /// Merges a container's results that concern the whole Pod.
+    /// Merges the Pod-wide results of reading one container into this reader.
     private mutating func takeOver(_ reader: PodReader) {
         findings += reader.findings
         files = reader.files

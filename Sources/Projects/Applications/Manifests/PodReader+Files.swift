@@ -1,33 +1,33 @@
-// A program's mounts: directories of the host's, volumes that mesh keeps, ConfigMaps and Secrets.
+// Reads a container's mounts: host directories, volumes that mesh manages, ConfigMaps and Secrets.
 
 import Primitives
 import Workloads
 
 /// A volume of a Pod.
 enum PodVolume: Hashable {
-    /// In memory, of so many bytes at most, or 0.
+    /// A tmpfs with its size limit in bytes, or 0 if it has none.
     case memory(UInt64)
-    /// A directory that several containers share, or that lies on the disk.
+    /// An `emptyDir` that several containers share or that is stored on disk, with its name and size limit.
     case shared(String, UInt64)
-    /// A named volume that mesh keeps for the namespace.
+    /// A named volume that mesh manages for the namespace.
     case kept(String)
     case host(path: String, isMade: Bool)
-    /// Files from the manifests, in a directory with this name.
+    /// Files whose contents come from the manifests, and the name of the directory that holds them.
     case files([PodFile], name: String)
-    /// The volume was refused already.
+    /// A volume that has already been reported as an error.
     case none
 }
 
 /// A file whose content is in a manifest, to be written to a volume.
 package struct ManifestFile: Hashable, Sendable {
     package let namespace: String
-    /// The volume's name; with a path behind it where that is a directory: `configmap-settings.1f3a/web.conf`.
+    /// The volume's name, followed by the file's path if the volume is a directory: `configmap-settings.1f3a/web.conf`.
     package let path: String
     package let bytes: [UInt8]
 }
 
 struct PodFile: Hashable {
-    /// In the volume.
+    /// The file's path within the volume.
     var path: String
     var bytes: [UInt8]
 }
@@ -35,7 +35,7 @@ struct PodFile: Hashable {
 extension PodReader {
     // MARK: ConfigMaps and Secrets
 
-    /// Nil if the object is optional and missing.
+    /// Returns the data of the referenced ConfigMap or Secret, or nil if the object is optional and missing.
     func data(
         _ kind: ManifestKind, _ reference: ComposeValue
     ) throws(FileNote) -> [(key: String, bytes: [UInt8])]? {
@@ -115,12 +115,12 @@ extension PodReader {
             }
             return .files(files, name: "pod-\(podName)-\(name)")
         }
-        // Volume types that have rows in the table are refused there.
+        // Don't report unsupported volume types here, because their rows in the field table reject them.
         return item.entries.count > 1 ? .none : .shared(scratch(name), 0)
     }
 
-    /// The name of a directory on the disk that lives as long as its Pod. Each run of a CronJob is another Pod, and so is each
-    /// try of a Job that doesn't restart its containers.
+    /// Returns the name of an on-disk directory that lasts as long as its Pod. Each run of a CronJob is a new Pod, as is each
+    /// retry of a Job that doesn't restart its containers.
     private func scratch(_ name: String) -> String {
         let isOnce =
             object.kind == .cronJob || isJob && object.pod?["spec"]?["restartPolicy"]?.text != "OnFailure"
@@ -153,12 +153,12 @@ extension PodReader {
     ) throws(FileNote) -> PodVolume {
         var files: [PodFile] = []
         for (kind, source) in sources { files += try selected(kind, source) }
-        // The same ConfigMap may be seen by others in another selection.
+        // Use a Pod-specific name for a subset of the keys, because other Pods may select different keys of the same object.
         let isWhole = sources.allSatisfy { $0.1["items"] == nil }
         return .files(files, name: isWhole ? name : "pod-\(podName)-\(name)")
     }
 
-    /// All of a ConfigMap or Secret, or the keys that `items` names.
+    /// Returns a file for each key of a ConfigMap or Secret, or only for the keys listed in `items`.
     private func selected(_ kind: ManifestKind, _ reference: ComposeValue) throws(FileNote) -> [PodFile] {
         guard let data = try data(kind, reference) else { return [] }
         guard let items = reference["items"] else {
@@ -177,7 +177,7 @@ extension PodReader {
         return files
     }
 
-    /// Fields of the Pod as files.
+    /// Returns the files of a `downwardAPI` volume, which expose fields of the Pod.
     private mutating func facts(_ source: ComposeValue) throws(FileNote) -> [PodFile] {
         var files: [PodFile] = []
         for item in source["items"]?.items ?? [] {
@@ -201,7 +201,7 @@ extension PodReader {
         return files
     }
 
-    /// A path below a volume, which never leads out of it.
+    /// Parses a relative path within a volume, and rejects any path that could escape the volume.
     private static func inner(_ value: ComposeValue?, or usual: String) throws(FileNote) -> String {
         let text = try value?.string("path") ?? usual
         let parts = text.split(separator: "/", omittingEmptySubsequences: false)
@@ -213,7 +213,7 @@ extension PodReader {
             "\"\(text)\" is not a valid path in a volume", fix: "write DIR/FILE, without . and ..")
     }
 
-    /// A StatefulSet's own claims: `www-web-0`, as Kubernetes calls them.
+    /// Reads a StatefulSet's `volumeClaimTemplates`. Each volume is named as in Kubernetes, such as `www-web-0`.
     mutating func readClaims(_ value: ComposeValue) throws(FileNote) {
         for item in value.items {
             let name = try item["metadata"]?["name"]?.string("name") ?? ""
@@ -243,7 +243,7 @@ extension PodReader {
             let isReadOnly = try item["readOnly"]?.flag("readOnly") ?? false
             guard let source = try source(volume, part, item) else { continue }
             configuration.image.volumes.removeAll { $0.target == target }
-            // A read-only volume in memory would stay empty.
+            // Never mount a tmpfs read-only, because it would stay empty.
             let isMemory = if case .memory = source.0 { true } else { false }
             let word: String = try item["mountPropagation"]?.string("mountPropagation") ?? ""
             let propagation: MountPropagation = MountPropagation(word) ?? .none
@@ -264,7 +264,7 @@ extension PodReader {
         }
     }
 
-    /// `subPath`; empty for the whole volume.
+    /// Returns the mount's `subPath` or expanded `subPathExpr`, or an empty string for the whole volume.
     private func part(of item: ComposeValue) throws(FileNote) -> String {
         var text = try item["subPath"]?.string("subPath") ?? ""
         if let expression = item["subPathExpr"] {
@@ -273,7 +273,9 @@ extension PodReader {
         return text.isEmpty ? "" : try PodReader.inner(item.with(.text(text, isPlain: false)), or: "")
     }
 
-    /// - Parameter part: a file or directory in it; empty for all of it.
+    /// Returns the source of a mount, or nil if the volume was rejected.
+    ///
+    /// - Parameter part: the mount's `subPath`, or empty for the whole volume.
     private mutating func source(
         _ volume: PodVolume, _ part: String, _ item: ComposeValue
     ) throws(FileNote) -> (Volume.Source, isReadOnly: Bool)? {
@@ -293,7 +295,7 @@ extension PodReader {
         }
     }
 
-    /// Makes a volume of one or more files whose content is in the manifests.
+    /// Creates a volume from one or more files whose contents are in the manifests.
     private mutating func keep(
         _ files: [PodFile], _ name: String, _ part: String, _ item: ComposeValue
     ) throws(FileNote) -> Volume.Source {
@@ -309,7 +311,7 @@ extension PodReader {
                 "the volume has no file \(part)",
                 fix: "use one of \(files.map(\.path).joined(separator: ", "))")
         }
-        // Different files make a different volume, so that no old file remains.
+        // Derive the volume's name from its file paths, so that a changed set of files gets a new volume without stale files.
         let paths = own.map { part.isEmpty ? $0.path : String($0.path.dropFirst(part.count + 1)) }
         let stem = part.isEmpty ? name : "\(name).\(part)"
         let volume = try self.name(stem + GeneratedVolume.suffix(of: paths), item)
@@ -367,7 +369,7 @@ enum ManifestData {
         return found
     }
 
-    /// A key becomes a file name where a Pod mounts it.
+    /// Returns whether `key` is a valid file name, which it becomes when a Pod mounts it.
     private static func isFileName(_ key: String) -> Bool {
         (1...253).contains(key.utf8.count) && key != "." && key != ".."
             && key.utf8.allSatisfy { $0 > 0x1F && $0 != 0x7F && $0 != UInt8(ascii: "/") }

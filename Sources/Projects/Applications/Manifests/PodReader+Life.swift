@@ -3,28 +3,28 @@
 import Primitives
 import Workloads
 
-/// The three probes of a container, of which one check is made.
+/// A container's liveness, readiness and startup probes, from which its health and readiness checks are derived.
 struct Probes: Hashable {
     var liveness: HealthCheck?
     var readiness: HealthCheck?
     /// The time that the program may take to start.
     var start = MonotonicTime.Duration.seconds(0)
 
-    /// When the Services of the Pod are to lead to it.
+    /// The readiness condition that determines when Services route to the Pod, or nil if it has no readiness probe.
     var ready: Readiness? {
         guard let readiness else { return nil }
         return liveness == nil ? .healthy : .check(whole(readiness, restarts: false))
     }
 
-    /// The health check: the liveness probe if there is one, since that restarts a program.
+    /// The health check: the liveness probe, which restarts the program on failure, or else the readiness probe.
     var check: HealthCheck? { (liveness ?? readiness).map { whole($0, restarts: liveness != nil) } }
 
-    /// The checks for one of several containers, which is started again alone.
+    /// The checks for one container of a multi-container Pod, which is restarted individually.
     var ofProgram: (health: HealthCheck?, readiness: HealthCheck?) {
         (liveness.map { whole($0, restarts: true) }, readiness.map { whole($0, restarts: false) })
     }
 
-    /// Replaces `$(NAME)` in their commands.
+    /// Expands `$(NAME)` references in the probes' commands.
     mutating func expand(_ variables: [String]) {
         for probe in [\Probes.liveness, \Probes.readiness] {
             guard case .command(let words)? = self[keyPath: probe]?.test else { continue }
@@ -41,7 +41,7 @@ struct Probes: Hashable {
 }
 
 extension WorkloadConfiguration {
-    /// Callers find it whatever its probes say.
+    /// Removes all readiness checks, so that callers can discover the workload regardless of its probes.
     mutating func findUnready() {
         readiness = nil
         for index in programs.indices { programs[index].readiness = nil }
@@ -60,7 +60,7 @@ extension PodReader {
     mutating func readStart(_ value: ComposeValue) throws(FileNote) {
         let check = try check(value)
         probes.start = check.startPeriod + .milliseconds(check.interval.milliseconds * UInt64(check.retries))
-        // Nothing else says when it has begun.
+        // Without other probes, use the startup probe for readiness, because nothing else shows when the program has started.
         if probes.liveness == nil, probes.readiness == nil { probes.readiness = check }
     }
 
@@ -90,7 +90,7 @@ extension PodReader {
             if let name = page["host"]?.text, !["", "localhost", "127.0.0.1"].contains(name) {
                 throw page.note("a probe can check only its own Pod, not \(name)", fix: "remove host")
             }
-            // An HTTPS probe would have to trust certificates.
+            // For HTTPS, check only that the port is open, because a full probe would have to trust the server's certificate.
             let isPlain = page["scheme"]?.text?.uppercased() != "HTTPS"
             let text = try page["path"]?.string("path") ?? "/"
             let path = text.hasPrefix("/") ? text : "/" + text
@@ -107,7 +107,7 @@ extension PodReader {
         return .probe(ServiceProbe(port: try port(socket["port"], socket), path: nil))
     }
 
-    /// By its number, or by its name among the container's ports.
+    /// Resolves a probe's port, which is a number or the name of one of the container's ports.
     private func port(_ value: ComposeValue?, _ location: ComposeValue) throws(FileNote) -> UInt16 {
         guard let value else { throw location.note("the probe has no port", fix: "add port: 8080") }
         let text = try value.string("port")
@@ -120,7 +120,7 @@ extension PodReader {
         return number
     }
 
-    // MARK: Life
+    // MARK: Lifecycle
 
     mutating func readTimeout(_ value: ComposeValue) throws(FileNote) {
         workload.stopTimeout = .seconds(
@@ -130,7 +130,7 @@ extension PodReader {
     mutating func readRestart(_ value: ComposeValue) throws(FileNote) {
         let text = try value.string("restartPolicy")
         switch (text, object.kind) {
-        // A Job tries again by further Pods.
+        // Leave a Job's restart policy unchanged, because a Job retries with new Pods in either case.
         case ("Never", _) where isJob, ("OnFailure", _) where isJob: break
         case ("Always", _) where isJob:
             throw value.note("a Job can't have restartPolicy: Always", fix: "use Never or OnFailure")
@@ -157,7 +157,9 @@ extension PodReader {
         }
     }
 
-    /// - Parameter isOfPod: a Job's Pod is one of its tries.
+    /// Reads `activeDeadlineSeconds`.
+    ///
+    /// - Parameter isOfPod: whether the field is in the Pod's spec. For a Job, it then limits each attempt instead of the whole Job.
     mutating func readDeadline(_ value: ComposeValue, isOfPod: Bool) throws(FileNote) {
         guard isJob || object.kind == .pod else {
             return tell(.otherwise("only a Job or a Pod has a deadline"))
@@ -168,10 +170,10 @@ extension PodReader {
         if isOfPod, isJob { workload.job.tryDeadline = duration } else { workload.job.deadline = duration }
     }
 
-    // MARK: Count
+    // MARK: Instance count
 
     mutating func readCount(_ value: ComposeValue) throws(FileNote) {
-        // Named instances are separate workloads.
+        // Ignore the count for an instance with an ordinal, because each such instance is a separate workload.
         guard ordinal == nil else { return }
         let text = try value.string("replicas")
         configuration.placement.count = try value.checked { () throws(ConfigurationError) in
@@ -179,7 +181,7 @@ extension PodReader {
         }
     }
 
-    /// Reads `completions` of a Job whose Pods are alike.
+    /// Reads `completions` of a Job that isn't indexed.
     mutating func readCompletions(_ value: ComposeValue) throws(FileNote) {
         guard ordinal == nil else { return }
         try readCount(value)
@@ -197,12 +199,13 @@ extension PodReader {
         if try value.flag("suspend") { configuration.placement.count = .number(0) }
     }
 
-    // MARK: Times
+    // MARK: Schedules
 
     mutating func readSchedule(_ value: ComposeValue) throws(FileNote) {
         var fields = try value.string("schedule").split(separator: " ").map(String.init)
         if fields.count == 5 {
-            // Kubernetes takes a step that is too long for the first value, and */2 days beside a weekday for either.
+            // Mimic Kubernetes: an oversized step means the first value, and if both day fields are restricted, even by `*/2`,
+            // either may match.
             if fields[0] == "*/60" { fields[0] = "0" }
             if fields[1] == "*/24" { fields[1] = "0" }
             if ![fields[2], fields[4]].contains(where: { ["*", "?", "*/1"].contains($0) }) {
@@ -226,7 +229,8 @@ extension PodReader {
         configuration.schedule.overlap = overlap
     }
 
-    /// An object whose selector misses its template would make Pods indefinitely, and a cluster refuses it.
+    /// Throws if the selector doesn't match the template's labels. Kubernetes rejects this too, because the object would create
+    /// Pods indefinitely.
     mutating func checkSelector(_ value: ComposeValue) throws(FileNote) {
         let isPlain = object.kind == .replicationController
         let selector = isPlain ? LabelSelector(plain: value) : try LabelSelector(value)
@@ -236,7 +240,7 @@ extension PodReader {
             fix: "add the same labels to template.metadata.labels")
     }
 
-    // MARK: Place
+    // MARK: Placement
 
     mutating func readSelector(_ value: ComposeValue) throws(FileNote) {
         for entry in value.entries {
@@ -323,7 +327,7 @@ extension PodReader {
         }
     }
 
-    // MARK: Rights
+    // MARK: User and group
 
     mutating func readUser(_ value: ComposeValue) throws(FileNote) {
         user = "\(try value.integer("runAsUser"))"
@@ -350,7 +354,7 @@ extension PodReader {
         }
     }
 
-    // MARK: Names
+    // MARK: Host aliases
 
     mutating func readAliases(_ value: ComposeValue) throws(FileNote) {
         for item in value.items {

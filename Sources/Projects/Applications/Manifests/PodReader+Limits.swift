@@ -4,7 +4,7 @@ import Primitives
 import Workloads
 
 extension PodReader {
-    /// Names each resource of `limits` or `requests` that isn't counted here, and refuses one that Kubernetes doesn't have.
+    /// Reports each resource in `limits` or `requests` that mesh ignores, and rejects those that Kubernetes doesn't define.
     mutating func checkResources(_ value: ComposeValue?, of section: String) throws(FileNote) {
         for entry in value?.entries ?? []
         where !["memory", "cpu"].contains(entry.key) && !entry.key.contains("/") {
@@ -22,7 +22,7 @@ extension PodReader {
         }
     }
 
-    /// `resources.limits`. 0 is Kubernetes' word for none.
+    /// Reads `resources.limits`. As in Kubernetes, 0 means no limit.
     mutating func readLimits(_ value: ComposeValue?) throws(FileNote) {
         var limits = ResourceLimits()
         if let memory = value?["memory"] {
@@ -33,7 +33,7 @@ extension PodReader {
         }
         if let processors = value?["cpu"] {
             let count = min(max(try processors.quantity("cpu"), 0), 100_000)
-            // Kubernetes allows no less either, whatever is written.
+            // Raise a tiny CPU limit to the minimum, as Kubernetes also does.
             let least = count == 0 ? 0 : Limits.processorLimitMinimum
             try processors.checked { () throws(ConfigurationError) in
                 try ConfigurationGrammar.limit(

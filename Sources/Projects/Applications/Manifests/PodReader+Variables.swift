@@ -1,4 +1,4 @@
-// A program's command, and its variables from ConfigMaps, Secrets, the Pod itself and the namespace's Services.
+// Reads a container's command, and its variables from ConfigMaps, Secrets, the Pod's fields and the namespace's Services.
 
 import Identity
 import Workloads
@@ -15,7 +15,8 @@ extension PodReader {
         configuration.command = try PodReader.words(value, "args")
     }
 
-    /// Kubernetes takes a list alone. One text with blanks would be one program's name.
+    /// Reads a command's argument list. Rejects a string with spaces, because Kubernetes accepts only a list, and the string
+    /// would be taken as one program name.
     private static func words(_ value: ComposeValue, _ key: String) throws(FileNote) -> [String] {
         if let text = value.text, text.contains(" ") {
             let words = CommandWords.split(text) ?? [text]
@@ -26,7 +27,7 @@ extension PodReader {
         return try value.strings(key)
     }
 
-    /// Variables are put in once all of them are known.
+    /// Expands `$(NAME)` in the command and entrypoint. Called once all variables are known.
     mutating func expandCommand() {
         let known = variables
         configuration.image.entrypoint = configuration.image.entrypoint.map { ManifestText.expand($0, known) }
@@ -35,7 +36,8 @@ extension PodReader {
 
     // MARK: Variables
 
-    /// `REDIS_SERVICE_HOST` and `REDIS_SERVICE_PORT` of each Service of the namespace that has an address.
+    /// Adds variables such as `REDIS_SERVICE_HOST` and `REDIS_SERVICE_PORT` for each of the namespace's Services that has a
+    /// cluster address.
     mutating func addServiceVariables() {
         guard object.pod?["spec"]?["enableServiceLinks"]?.text?.lowercased() != "false" else { return }
         for service in objects.all(.service, in: namespace) {
@@ -53,7 +55,7 @@ extension PodReader {
         }
     }
 
-    /// Whole ConfigMaps and Secrets.
+    /// Reads `envFrom`, which imports all keys of ConfigMaps and Secrets as variables.
     mutating func readVariableSources(_ value: ComposeValue) throws(FileNote) {
         for item in value.items {
             let prefix = try item["prefix"]?.string("prefix") ?? ""
@@ -90,7 +92,7 @@ extension PodReader {
         }
     }
 
-    /// Nil if the source is optional and missing.
+    /// Returns the value of a `valueFrom` source, or nil if the source is optional and missing.
     private mutating func text(from source: ComposeValue, _ variable: String) throws(FileNote) -> String? {
         if let field = source["fieldRef"] {
             return try text(ofField: try field["fieldPath"]?.string("fieldPath") ?? "", field)
@@ -123,7 +125,7 @@ extension PodReader {
         value[map].map { (.configMap, $0) } ?? value[secret].map { (.secret, $0) }
     }
 
-    // MARK: The Pod itself
+    // MARK: Downward API
 
     mutating func text(ofField path: String, _ location: ComposeValue) throws(FileNote) -> String {
         let pod = object.pod

@@ -1,17 +1,17 @@
-// Converts a Pod to a workload. Extensions in the neighbouring files read its fields, by the rows of the table.
+// Converts a Pod to a workload. Extensions in adjacent files read its fields, driven by the `ManifestField` table.
 //
 // Theory of operation
 //
-//   Each field's row calls its function here, in the order of the table, so that volumes are known before they are mounted. That
-//   function may report a finding, which replaces the table's default; an error is a refusal of that field, and the others are
-//   read all the same. Pods that have names of their own (`cassandra-0`) are read once for each.
+//   Each row's parsing function is called in table order, so that volumes are known before they are mounted. That function
+//   may report a finding, which replaces the table's default. A thrown error rejects that field, and the remaining fields
+//   are still read. An object whose Pods have individual names, such as `cassandra-0`, is read once per Pod.
 
 import Identity
 import Primitives
 import Workloads
 
 package struct PodReader {
-    /// A port that the Pod names.
+    /// A container port that the Pod declares, with its name.
     struct Port: Hashable {
         var name: String
         var port: ServicePort
@@ -21,29 +21,29 @@ package struct PodReader {
     let objects: ManifestObjects
     /// The ordinal of a StatefulSet's instance.
     let ordinal: Int?
-    /// The Pod's name in Kubernetes' terms.
+    /// The name that Kubernetes would give the Pod.
     let podName: String
     @Boxed package var workload: ComposeWorkload
-    /// Where there is more than one container.
+    /// The programs for the Pod's `containers`, if the Pod has more than one container, counting init containers.
     var programs: [WorkloadProgram] = []
-    /// Init containers, in their order.
+    /// The programs for the Pod's init containers, in order.
     var firstPrograms: [WorkloadProgram] = []
     var files: [ManifestFile] = []
     var findings: [ComposeFinding] = []
 
     var volumes: [String: PodVolume] = [:]
     var ports: [Port] = []
-    /// `NAME=value`, in the order in which they are defined.
+    /// The environment variables, each as `NAME=value`, in order of definition.
     var variables: [String] = []
     var probes = Probes()
-    /// From `spec.securityContext`, or from the container's.
+    /// The `runAsUser` of the Pod's or the container's `securityContext`.
     var user: String?
     var group: String?
     var mustNotBeRoot = false
     var resources: ComposeValue?
     /// The limits of each container that was read.
     var containerLimits: [ResourceLimits] = []
-    /// The location of the current field.
+    /// The line, key path and file of the field that is being read.
     private(set) var location = (line: 1, key: "", file: "")
 
     init(
@@ -68,7 +68,7 @@ package struct PodReader {
         configuration.serves = [.any]
         configuration.restart = isJob ? .onFailure : .always
         workload.job.isDeclared = isJob
-        // Kubernetes' default for a CronJob.
+        // Allow overlapping runs, which is Kubernetes' default for a CronJob.
         if object.kind == .cronJob { configuration.schedule.overlap = .allow }
         if object.kind == .daemonSet { configuration.placement.count = .eachHost }
         configuration.placement.isExclusive =
@@ -81,7 +81,9 @@ package struct PodReader {
 
     // MARK: Fields
 
-    /// - Parameter path: of the value, as findings have it.
+    /// Reads the fields of `value` in table order, and reports unknown fields.
+    ///
+    /// - Parameter path: the key path of `value`, as shown in findings.
     mutating func read(_ value: ComposeValue, by fields: [ManifestField], at path: String) {
         for entry in value.entries where !fields.contains(where: { $0.name == entry.key }) {
             findings.append(
@@ -90,7 +92,7 @@ package struct PodReader {
                     fate: ManifestField.unknown(entry, among: fields, of: object.kind.fields)))
         }
         for field in fields {
-            // To Kubernetes, null means the default.
+            // Skip null values, which Kubernetes treats as the default.
             guard let entry = value.entries.first(where: { $0.key == field.name }), !entry.value.isNull else {
                 continue
             }
@@ -106,10 +108,10 @@ package struct PodReader {
         }
     }
 
-    /// Whether anything below it is to be read.
+    /// Reads one field, and returns whether its nested fields should be read too.
     private mutating func read(_ entry: ComposeValue.Entry, by field: ManifestField) -> Bool {
         let before = findings.count
-        // A program's variable may hold a template of its own.
+        // Reject unrendered templates, except in a variable's `value`, which may hold a template for the program itself.
         if field.name != "value", let text = entry.value.text, text.contains("{{") {
             tell(ManifestText.unrendered)
             return false
@@ -141,7 +143,7 @@ package struct PodReader {
         if try value.flag("it") { throw value.note(what, fix: fix) }
     }
 
-    // MARK: A container
+    // MARK: Container fields
 
     mutating func readImage(_ value: ComposeValue) throws(FileNote) {
         let name = try value.string("image")
@@ -192,7 +194,7 @@ package struct PodReader {
         }
     }
 
-    // MARK: The end
+    // MARK: Finalization
 
     /// Checks and applies the settings that depend on several fields.
     private mutating func finish() {
@@ -214,7 +216,7 @@ package struct PodReader {
         }
     }
 
-    /// Like `finish`, for a container's fields.
+    /// Checks and applies the settings that depend on several fields of a container.
     mutating func finishContainer() {
         if configuration.image.name.isEmpty, !findings.contains(where: \.isRefusal) {
             tell(.refused("the program has no image", fix: "add image: NAME to its container"))
@@ -249,7 +251,7 @@ extension ComposeValue {
         return number
     }
 
-    /// `100m`, `0.5`, `1Gi`.
+    /// Parses a Kubernetes quantity such as `100m`, `0.5` or `1Gi`.
     func quantity(_ key: String) throws(FileNote) -> Double {
         let text = try string(key)
         guard let number = ManifestText.quantity(text) else {
@@ -261,11 +263,11 @@ extension ComposeValue {
         return number
     }
 
-    /// Bytes. `128m` would be an eighth of one, and means 128Mi.
+    /// Parses a memory quantity in bytes. Rejects `128m`, which is 0.128 bytes and was probably meant as `128Mi`.
     func memory(_ key: String) throws(FileNote) -> Double {
         let bytes = try quantity(key)
         let text = try string(key)
-        // A cluster itself prints 1.2Gi as 1288490188800m.
+        // Accept large values with the suffix `m`, because Kubernetes itself prints 1.2Gi as 1288490188800m.
         guard bytes > 0, bytes < (text.last == "m" ? 0x1p20 : 1) else { return bytes }
         throw note(
             "\(key) \"\(text)\" is \(bytes < 1 ? "less than a byte" : "in thousandths of a byte")",

@@ -1,4 +1,5 @@
-// The workload of a Service whose port another Service leads elsewhere: it passes connections on to the program's own ports.
+// A workload that forwards a Service's connections to the program's own ports. Used if another Service maps the same port to a
+// different target.
 
 import Identity
 import Workloads
@@ -7,10 +8,12 @@ struct ServiceRelay {
     let service: ManifestObject
     let name: WorkloadName
     let callee: WorkloadName
-    /// The callee's ports, on which the relay listens, too.
+    /// The callee's ports. The relay listens on the same port numbers.
     let ports: [UInt16]
 
-    /// - Parameter program: the words that start the relay, before one for each port.
+    /// Returns the relay's workload.
+    ///
+    /// - Parameter program: the relay's command, to which one argument per port is appended.
     func workload(_ program: [String]) -> ComposeWorkload {
         var workload = ComposeWorkload(
             .init(key: service.title, line: service.line, value: service.value), name)
@@ -20,7 +23,7 @@ struct ServiceRelay {
         return workload
     }
 
-    /// The relay calls its callee alone, on those of the ports that policies open there to anybody.
+    /// Allows the relay to call only its callee, which accepts it on those ports that the policies open to any caller.
     func connect(_ configuration: inout WorkloadConfiguration) {
         if configuration.workload == name {
             configuration.calls = ports.map { .init(target: callee, port: $0) }

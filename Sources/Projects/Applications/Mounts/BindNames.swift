@@ -1,7 +1,8 @@
-// Names the volumes that hold the data of binds.
+// Names the volumes that hold the data of bind mounts.
 //
-// The name comes from the bind's path relative to the project, so every checkout gives the same name. Several directories may also
-// hold different services of one project, each with its own `./data`. The later bind then gets its service's name as a suffix.
+// The name is derived from the mount's path relative to the project, so every checkout yields the same name. Different services
+// of one project may also be defined in several directories, each with its own `./data`. The later mount then gets its service's
+// name as a suffix.
 
 import Identity
 import Primitives
@@ -10,12 +11,12 @@ import Workloads
 struct BindNames {
     typealias Root = BindRoots.Root
 
-    /// A bind with data in a current order.
+    /// A bind mount with the `data` role in a current deployment order.
     private struct OrderedBind {
         let spec: WorkloadSpec
         let origin: Mount.Origin?
         let root: Root
-        /// The path relative to the project; nil if the file spells an absolute path outside the project.
+        /// The path relative to the project, or nil if the file specifies an absolute path outside the project.
         let key: String?
     }
 
@@ -32,7 +33,7 @@ struct BindNames {
         name(ofKey: key(of: path, in: directory))
     }
 
-    /// Nil if the bind's path is outside the project.
+    /// Returns the mount's directory within `checkout`, or nil if the mount's path is outside the project.
     static func directory(of mount: Mount, in checkout: String) -> String? {
         mount.path.flatMap {
             key(of: Root(volume: mount.volume, path: String($0.dropLast(mount.subpath.count))))
@@ -40,13 +41,15 @@ struct BindNames {
         .map { MountRoles.whole($0, in: checkout) }
     }
 
+    /// Chooses the volume for a new bind mount.
+    ///
     /// - Parameter taken: the volumes that the project already uses for other directories.
     static func newRoot(at path: String, of spec: WorkloadSpec, taken: Set<String>) -> Root {
         let usual: String = usualName(of: path, in: spec.directory)
         return Root(volume: taken.contains(usual) ? separateName(of: path, spec) : usual, path: path)
     }
 
-    /// The project's existing binds with data, at the paths that they have in this checkout.
+    /// Returns the project's existing data bind mounts, with the paths that they have in the checkout at `directory`.
     func existingRoots(in directory: String) -> [Root] {
         let applied = Set(services.map(\.spec.workload))
         let binds: [OrderedBind] = orderedBinds()
@@ -62,17 +65,17 @@ struct BindNames {
         let own: [Root] =
             ordered + storedSeparateRoots(in: directory).filter { !orderedPaths.contains($0.path) }
         let ownPaths = Set(own.map(\.path))
-        // A service that was renamed in another checkout passes its data on.
+        // Also adopt the mounts of services applied from another checkout, so that a renamed service keeps its data.
         let inherited: [Root] = binds.filter { !isOwn($0) }.compactMap { bind in
             inCheckout(bind).flatMap {
                 ownPaths.contains($0.path) || isSeparate(bind, from: $0.path) ? nil : $0
             }
         }
-        // A file that spells the whole path means the same data in every checkout, too.
+        // Also include each mount at its original path, because an absolute path refers to the same data in every checkout.
         return own + inherited + binds.map(\.root) + storedRootsOfOthers(than: directory)
     }
 
-    /// The binds of services in other directories, which keep their data after `down`.
+    /// Returns the stored bind volumes of services defined in other directories, whose data is retained after `mesh down`.
     private func storedRootsOfOthers(than directory: String) -> [Root] {
         let own = Set(
             services.compactMap { surroundings.serviceDirectories[$0.spec.workload.name] } + [directory])
@@ -89,7 +92,7 @@ struct BindNames {
         }
     }
 
-    /// The binds of the services that are read from a directory.
+    /// Returns the bind mount paths of the services defined in `directory`.
     private func paths(in directory: String) -> [(spec: WorkloadSpec, path: String)] {
         services.filter { $0.spec.directory == directory }.flatMap { service in
             service.configuration.images.flatMap(\.volumes).compactMap { volume in
@@ -112,12 +115,12 @@ struct BindNames {
         }
     }
 
-    /// The volumes with a suffix that have outlived the orders of the applied services.
+    /// Returns the stored volumes with a service suffix that belong to the applied services, even if their orders no longer exist.
     private func storedSeparateRoots(in directory: String) -> [Root] {
         paths(in: directory).compactMap { spec, path in
             let expected: String = spec.title(ofVolume: BindNames.separateName(of: path, spec))
             let prefix: String = spec.title(ofVolume: BindNames.usualName(of: path, in: directory)) + "-"
-            // The service may have been renamed since its volume was created.
+            // Also match other suffixes by directory, because the service may have been renamed since its volume was created.
             let title: String? =
                 surroundings.storedVolumes.contains(expected)
                 ? expected
@@ -130,7 +133,7 @@ struct BindNames {
         }
     }
 
-    /// Whether the bind belongs to a file in another directory of this host, and holds other data than `path` does.
+    /// Returns whether `bind` belongs to a file in another directory on this host, and holds different data than `path`.
     private func isSeparate(_ bind: OrderedBind, from path: String) -> Bool {
         guard bind.key.map(BindNames.name) == bind.root.volume else { return true }
         guard let origin = bind.origin, origin.host.isEmpty || origin.host == surroundings.host else {
@@ -142,7 +145,7 @@ struct BindNames {
 
     // MARK: Names
 
-    /// A path as every checkout of the project spells it.
+    /// Returns `path` in a form that is the same in every checkout: `./…` inside the project, and otherwise absolute.
     private static func key(of path: String, in directory: String) -> String {
         directory != "/" && path.isWithin(path: directory) ? "." + path.dropFirst(directory.count) : path
     }

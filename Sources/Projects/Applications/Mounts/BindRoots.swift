@@ -1,9 +1,9 @@
-// The directories of binds with data, indexed so that a path's enclosing ones are found without a search.
+// The root directories of data bind mounts, indexed so that those that enclose a path are found without a linear search.
 
 struct BindRoots {
     struct Root: Hashable {
         let volume: String
-        /// On the applying host.
+        /// The directory's path on the host that runs `mesh apply`.
         let path: String
     }
 
@@ -20,7 +20,7 @@ struct BindRoots {
         self.binds = binds
     }
 
-    /// The roots that the path is, or lies in, once links are followed. The outermost come first.
+    /// Returns the roots that equal or contain `path` after resolving symbolic links, outermost first.
     func enclosing(_ path: String) -> [Root] {
         let real: String = binds.resolved(path)
         let ancestors: [String] = ["/"] + real.split(separator: "/").map { String(real[..<$0.endIndex]) }

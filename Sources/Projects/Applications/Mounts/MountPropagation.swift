@@ -1,11 +1,11 @@
-// The meaning of compose's `propagation` and Kubernetes' `mountPropagation`.
+// A mount propagation mode, from compose's `propagation` or Kubernetes' `mountPropagation`.
 
 enum MountPropagation {
-    /// The mounts at the start, and no later ones.
+    /// The container sees only the mounts that exist when it starts.
     case none
-    /// Later mounts of the host appear.
+    /// Mounts that the host adds later also appear in the container.
     case fromHost
-    /// The program's own mounts should also reach the host.
+    /// Like `fromHost`, and the program's own mounts are also meant to propagate to the host.
     case bothWays
 
     init?(_ word: String) {
@@ -17,7 +17,7 @@ enum MountPropagation {
         }
     }
 
-    /// How a bind differs from the original; nil if it doesn't.
+    /// Returns how mesh's bind mount deviates from the requested propagation, or nil if it doesn't.
     func difference(at target: String, isReadOnly: Bool) -> ComposeKey.Fate? {
         guard self != .none else { return nil }
         if isReadOnly {

@@ -1,10 +1,10 @@
-// Gives each mount of one project its role. In doubt a mount is data.
+// Assigns a role to each mount of a project. If in doubt, a mount is treated as data.
 //
 // Theory of operation
 //
-//   The first rule that fits holds: the file's `scratch:`, `shared:` and `local:`; parts of the host; binds that can't leave;
-//   instances' own mounts; data; read-only files and the project's read-only directories; other read-only binds. Nested binds with data are one volume, the outermost.
-//   `BindNames` names that volume.
+//   The first matching rule applies: the file's `scratch:`, `shared:` and `local:`; system paths of the host; bind mounts that
+//   can't leave their host; per-instance mounts; data; read-only files and the project's read-only directories; other
+//   read-only bind mounts. Nested data bind mounts form one volume, rooted at the outermost. `BindNames` names that volume.
 
 import Identity
 import Primitives
@@ -22,9 +22,9 @@ package struct MountRoles {
     package struct Service {
         @Boxed package private(set) var spec: WorkloadSpec
         @Boxed package private(set) var configuration: WorkloadConfiguration
-        /// The targets of each image's `VOLUME`s, by its name. An image that isn't here has no entry.
+        /// The paths of each image's `VOLUME` instructions, by image name. An image that this host lacks has no entry.
         package var declared: [String: [String]] = [:]
-        /// The names of the volumes that mesh writes for it.
+        /// The names of the volumes that mesh generates for the service.
         package var generated: Set<String> = []
 
         package init(spec: WorkloadSpec, configuration: WorkloadConfiguration) {
@@ -35,24 +35,25 @@ package struct MountRoles {
 
     package struct Surroundings {
         package var stateDirectory = ""
-        /// The applying host's name; empty outside a domain.
+        /// The name of the host that runs `mesh apply`, or empty if it isn't in a domain.
         package var host: String = ""
-        /// The volumes that any host has, as `NAMESPACE/NAME`.
+        /// The volumes that exist on any host, as `NAMESPACE/NAME`.
         package var storedVolumes: Set<String> = []
-        /// The directory of this host that a volume stands for, or stood for before the volume moved.
+        /// Returns the directory on this host that a bind volume represents, or represented before the volume moved.
         package var bindDirectory: (_ title: String) -> String? = { _ in nil }
-        /// The directory from which this host has last applied each service of the project.
+        /// The directory from which this host last applied each of the project's services.
         package var serviceDirectories: [String: String] = [:]
-        /// The standing orders of all projects.
+        /// The specs in the current deployment orders of all projects.
         package var standing: [WorkloadSpec] = []
-        /// The hosts that run each standing workload.
+        /// The hosts that run each currently deployed workload.
         package var running: [WorkloadName: Set<String>] = [:]
-        /// False while a host has a release that moves named volumes alone.
+        /// Whether all hosts can move every kind of mount. False while any host runs a release that moves only named volumes.
         package var movesAll = true
         package var kind: (String) -> FileKind = { _ in .directory }
-        /// Why a directory's files can't travel; nil where they can.
+        /// Returns the reason why a directory's files can't be distributed to other hosts, or nil if they can.
         package var obstacleToTravel: (String) -> String? = { _ in nil }
-        /// Knows the links of the host. It has the writable binds of the current orders, and gets those of the services.
+        /// Resolves the host's symbolic links. Starts with the writable bind mounts of the current orders; those of the applied
+        /// services are added.
         package var binds = WritableBinds()
 
         package init() {}
@@ -62,19 +63,19 @@ package struct MountRoles {
 
     /// The mounts of each service, in the order of the services.
     package private(set) var mounts: [[Mount]]
-    /// Why some mounts have a role that the file doesn't state, by their paths.
+    /// The reason for each role that mesh chose without the file specifying it, keyed by the mount's path.
     package private(set) var reasons: [String: String] = [:]
-    /// Standing binds that a wider one takes in: the volume of each, with the wider path.
+    /// The existing bind volumes that a new, enclosing mount absorbs, mapped to that mount's path.
     package private(set) var absorbed: [String: String] = [:]
 
     private let services: [Service]
     private let surroundings: Surroundings
-    /// The binds with data of the project's current orders, for each directory that a service is read from.
+    /// The project's existing data bind mounts, for each directory from which a service is read.
     private var standingRoots: [String: BindRoots] = [:]
-    /// The paths that the project's current orders write to as the host's own, each with the hosts that run its service.
+    /// The host paths that the project's current orders write to directly, each with the hosts that run its service.
     private lazy var writtenPaths: [(path: String, hosts: Set<String>)] = findWrittenPaths()
 
-    /// - Parameter services: of one namespace.
+    /// - Parameter services: the services of one namespace.
     package init(_ services: [Service], _ surroundings: Surroundings) throws(ConfigurationError) {
         self.services = services
         self.surroundings = surroundings
@@ -97,7 +98,8 @@ package struct MountRoles {
         confineNestedBinds()
     }
 
-    /// A workload may make a link after the apply. The launcher confines data to its volume, and other binds by their `subpath`.
+    /// Sets `subpath` for bind mounts inside a writable bind mount, so that the launcher confines them even if a workload later
+    /// creates a link. Data mounts are already confined to their volume.
     private mutating func confineNestedBinds() {
         for index in mounts.indices {
             for (number, mount) in mounts[index].enumerated()
@@ -110,7 +112,7 @@ package struct MountRoles {
         }
     }
 
-    /// Read-only directories of the project travel, unless something writes into them.
+    /// Marks the project's read-only directories for distribution to other hosts, unless something writes into them.
     private mutating func findProjectDirectories() {
         guard surroundings.movesAll else { return }
         let written: [String] =
@@ -172,14 +174,15 @@ package struct MountRoles {
         return (base.dropFirst(shared).map { _ in ".." } + parts.dropFirst(shared)).joined(separator: "/")
     }
 
-    // MARK: The file's exceptions
+    // MARK: Explicit roles from `scratch:`, `shared:` and `local:`
 
     private struct Mark {
         let workload: WorkloadName
         let mount: Mount
         let role: Mount.Role
 
-        /// A source has one role, in all services that mount it or a directory below it.
+        /// Returns whether this explicit role applies to `other`. A source has the same role in all services that mount it or one
+        /// of its subdirectories.
         func covers(_ other: Mount, of name: WorkloadName) -> Bool {
             if let path = mount.path { return other.path?.isWithin(path: path) == true }
             return other.source == mount.source
@@ -265,7 +268,8 @@ package struct MountRoles {
         "/", "/etc", "/tmp", "/var/log", "/etc/localtime", "/etc/timezone",
     ]
 
-    /// Whether a path is a part of its host, and holds no data of a service. Removable disks appear below /run/media.
+    /// Returns whether `path` is a system path of the host, which holds no service data. Excludes /run/media, where removable
+    /// disks appear.
     package static func isOfHost(_ path: String, isReadOnly: Bool, isInProject: Bool = false) -> Bool {
         if hostPaths.contains(path) || path.hasSuffix(".sock") { return true }
         guard !isInProject, !path.hasPrefix("/run/media/") else { return false }
@@ -295,12 +299,12 @@ package struct MountRoles {
 
     private typealias Root = BindRoots.Root
 
-    /// The name of the volume that a new bind of a project gets.
+    /// Returns the name of the volume for a project's new bind mount.
     package static func volumeName(ofBind path: String, in directory: String) -> String {
         BindNames.usualName(of: path, in: directory)
     }
 
-    /// The directory of a bind with data in any checkout of its project; nil if the bind is outside the project.
+    /// Returns a data bind mount's directory in the given checkout of its project, or nil if the mount is outside the project.
     package static func directory(ofBind mount: Mount, in checkout: String) -> String? {
         BindNames.directory(of: mount, in: checkout)
     }
@@ -374,7 +378,7 @@ package struct MountRoles {
         return mount
     }
 
-    /// The hosts on which the project's standing orders write to a directory as the host's own.
+    /// Returns the hosts on which the project's current orders write directly to the host directory `root`.
     private mutating func hosts(writing root: String) -> Set<String> {
         Set(writtenPaths.filter { $0.path.isWithin(path: root) }.flatMap(\.hosts))
     }
@@ -393,7 +397,7 @@ package struct MountRoles {
         return found
     }
 
-    // MARK: Volumes of images
+    // MARK: Image-declared volumes
 
     private mutating func nameImageVolumes() {
         let named = Set(services.flatMap { $0.configuration.namedVolumes() })

@@ -1,33 +1,33 @@
-// The host directories that workloads can write to, and the paths that lead through them.
+// Tracks the host directories that workloads can write to, and validates the paths that pass through them.
 //
-// A workload can replace any entry of such a directory by a link. So a path that enters one has to stay inside it, or mesh would
-// mount, read or send whichever file of the host the workload has chosen.
+// A workload can replace any entry of such a directory with a symbolic link. A path that enters the directory must therefore stay
+// inside it. Otherwise mesh would mount, read or send any host file that the workload chooses.
 
 import Workloads
 
 package final class WritableBinds {
-    /// A path that enters a writable directory.
+    /// A path, split at the point where it enters a workload-writable directory.
     package struct Passage: Equatable {
-        /// The outermost such directory, with the links above it followed.
+        /// The outermost writable directory on the path, with the symbolic links above it resolved.
         package let root: String
-        /// The rest of the path as it is spelled, with a leading slash.
+        /// The unresolved remainder of the path, with a leading slash.
         package let subpath: String
     }
 
-    /// As the kernel's.
+    /// The maximum number of symbolic links followed in one path, which equals the kernel's limit.
     private static let linksMaximum: Int = 40
 
     private let readLink: (String) -> String?
-    /// Each link is read once, so that a workload can't change it between two decisions.
+    /// The cached link targets. Each link is read only once, so that a workload can't change it between two checks.
     private var targets: [String: String?] = [:]
     private var roots: Set<String> = []
     private var resolutions: [String: String] = [:]
 
-    /// - Parameter readLink: the target of a link; nil for any other path.
+    /// - Parameter readLink: returns a symbolic link's target, or nil for any other path.
     package init(readLink: @escaping (String) -> String? = { _ in nil }) { self.readLink = readLink }
 
-    /// Adds the writable binds of a workload. Binds that hold its own file or the system's files are left out: their workload
-    /// can change the project or the host anyway, and their owners keep links in them.
+    /// Adds a workload's writable bind mounts. Skips those that contain its own config file or system files, because such a
+    /// workload can already modify the project or the host, and users keep legitimate links there.
     package func add(_ configuration: WorkloadConfiguration, _ spec: WorkloadSpec) {
         for volume in configuration.images.flatMap(\.volumes) where !volume.isReadOnly {
             guard case .path(let given) = volume.source else { continue }
@@ -40,7 +40,7 @@ package final class WritableBinds {
         }
     }
 
-    /// The path with all links followed, as far as it exists.
+    /// Returns `path` with all symbolic links resolved, as far as the path exists.
     package func resolved(_ path: String) -> String {
         if let known = resolutions[path] { return known }
         let real: String = follow(path).real
@@ -48,10 +48,10 @@ package final class WritableBinds {
         return real
     }
 
-    /// Nil if the path enters no writable directory.
+    /// Returns where `path` enters a writable directory, or nil if it enters none.
     package func passage(of path: String) -> Passage? { follow(path).passage }
 
-    /// Throws if a link leads the path out of a writable directory.
+    /// Throws if `path` enters a writable directory and then leaves it through a symbolic link.
     package func refuseEscape(of path: String) throws(ConfigurationError) {
         let (real, passage) = follow(path)
         guard let passage, !real.isWithin(path: passage.root) else { return }

@@ -1,22 +1,25 @@
-// A Procfile: `web: gunicorn app:app --bind 0.0.0.0:$PORT`, one process type a line, and a shell reads its command.
+// Parses a Procfile, which has one process type and its shell command per line: `web: gunicorn app:app --bind 0.0.0.0:$PORT`.
 
 import Primitives
 
 package enum Procfile {
-    /// Whether a file is a Procfile, by its name: many other files hold lines of this form. `Procfile.dev` is one, too.
+    /// Returns whether the file's name marks it as a Procfile, including names such as `Procfile.dev`. The content isn't enough,
+    /// because many other files have lines of this form.
     package static func isNamed(_ path: String) -> Bool {
         let name = (path.split(separator: "/").last ?? "").lowercased()
         return name.contains("procfile") && !name.hasSuffix(".yaml") && !name.hasSuffix(".yml")
     }
 
-    /// Whether each line that says anything has the form of a Procfile's.
+    /// Returns whether every line, apart from blank lines and comments, has the form `NAME: COMMAND`.
     package static func looksLikeOne(_ text: String) -> Bool {
         let lines = text.lines.filter { !isSilent($0) }
         guard !lines.isEmpty else { return false }
         return lines.allSatisfy { entry($0) != nil }
     }
 
-    /// - Parameter variables: of the directory's `.env`, each `NAME=value`.
+    /// Returns a program for each process type.
+    ///
+    /// - Parameter variables: the variables of the directory's `.env`, each as `NAME=value`.
     package static func read(_ text: String, variables: [String]) throws(FileNote) -> [PlannedProgram] {
         var programs: [PlannedProgram] = []
         for (index, line) in text.lines.enumerated() where !isSilent(line) {
@@ -26,7 +29,7 @@ package enum Procfile {
                     fix: "write NAME: COMMAND")
             }
             var program = PlannedProgram(name: String(name), command: words(String(command)))
-            // Ports as foreman assigns them: a hundred for each type.
+            // Assign ports as foreman does, starting at 5000 with a hundred for each process type.
             let port = "\(5000 + 100 * programs.count)"
             program.environment = ["PORT=\(port)"] + variables
             let own = variables.last { $0.hasPrefix("PORT=") }.map { String($0.dropFirst(5)) } ?? port
@@ -37,7 +40,7 @@ package enum Procfile {
             }
             programs.append(program)
         }
-        // Each type may call the others, as it could on one host.
+        // Allow each process type to call the others, as it could when they shared a host.
         for index in programs.indices {
             for other in programs where other.name != programs[index].name {
                 programs[index].settings.append(
@@ -67,7 +70,8 @@ package enum Procfile {
         return name.isEmpty || !isName || command.isEmpty ? nil : (name, command)
     }
 
-    /// A command without shell syntax needs no shell, and its certificate names the program.
+    /// Returns the arguments for a command. A command without shell syntax runs without a shell, so that its certificate names
+    /// the actual program.
     private static func words(_ command: String) -> [String] {
         let first = command.prefix { $0 != " " }
         let isPlain = !command.contains { "$&|;<>()*?[]~\"'`\\{}#!\t".contains($0) } && !first.contains("=")
@@ -76,7 +80,7 @@ package enum Procfile {
     }
 }
 
-/// The `.env` beside a Procfile, as foreman reads it: `NAME=value` a line, with or without quotes. `$` is a plain letter.
+/// Parses the `.env` next to a Procfile as foreman does: one `NAME=value` per line, optionally quoted. `$` isn't expanded.
 package enum VariablesFile {
     package static func read(_ text: String) -> [String] {
         var variables: [String] = []
@@ -89,7 +93,7 @@ package enum VariablesFile {
             }
             let name = rest[..<equals].filter { !$0.isWhitespace }
             var value = rest[rest.index(after: equals)...].drop { $0 == " " || $0 == "\t" }
-            // A quote that this line leaves open goes on, as that of a key or a certificate does.
+            // Continue an unclosed quote on the following lines, as needed for multi-line keys and certificates.
             if let quote = value.first, quote == "\"" || quote == "'", !value.dropFirst().contains(quote),
                 let end = lines.firstIndex(where: { $0.contains(quote) }),
                 lines[end].last(where: { !$0.isWhitespace }) == quote,
@@ -109,7 +113,7 @@ package enum VariablesFile {
         return variables
     }
 
-    /// `"x"` of `"x"  # note`.
+    /// Removes a comment after a quoted value, so that `"x"  # note` becomes `"x"`.
     private static func withoutNote(_ value: Substring) -> Substring {
         guard let quote = value.first, quote == "\"" || quote == "'" else { return value }
         var isEscaped = false

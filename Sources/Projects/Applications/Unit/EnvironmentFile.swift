@@ -1,14 +1,14 @@
-// A unit's `EnvironmentFile=`, as systemd reads it (systemd.exec(5)).
+// Parses a unit's `EnvironmentFile=` as systemd does (systemd.exec(5)).
 //
-// A backslash at a line's end joins it to the next one, and quotes may span lines. Unlike in a shell, `$` is a plain letter,
-// and so are quotes and `#` once a value has begun without quotes.
+// A trailing backslash continues a line, and quotes may span lines. Unlike in a shell, `$` is an ordinary character, and so are
+// quotes and `#` within a value that begins unquoted.
 
 import Primitives
 
 package struct EnvironmentFile {
     private var rest: Substring.UnicodeScalarView
 
-    /// - Returns: `NAME=value`, in the order of the file.
+    /// Returns the variables as `NAME=value`, in file order.
     package static func read(_ text: String) -> [String] {
         var file = EnvironmentFile(rest: text.lines.joined(separator: "\n")[...].unicodeScalars)
         var variables: [String] = []
@@ -20,7 +20,7 @@ package struct EnvironmentFile {
         return variables
     }
 
-    /// The name before the `=` of this line; nil where the line is a comment, or has none.
+    /// Reads the name before the line's `=`. Returns nil, and skips the line, if it is a comment or has no `=`.
     private mutating func name() -> String? {
         let start = rest.prefix { $0 != "=" && $0 != "\n" }
         let words = Substring(start).split { $0 == " " || $0 == "\t" }
@@ -31,7 +31,7 @@ package struct EnvironmentFile {
             return nil
         }
         rest = rest.dropFirst()
-        // Files that a shell reads too have `export`.
+        // Drop a leading `export`, which appears in files that a shell also reads.
         return (words.count > 1 && words[0] == "export" ? Array(words.dropFirst()) : words).joined()
     }
 
@@ -64,7 +64,7 @@ package struct EnvironmentFile {
         return String(text)
     }
 
-    /// Up to the line's end, without the blanks before that.
+    /// Reads an unquoted value up to the end of the line, without trailing whitespace.
     private mutating func unquoted() -> String {
         var text = String.UnicodeScalarView()
         var blanks = String.UnicodeScalarView()

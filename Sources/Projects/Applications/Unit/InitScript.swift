@@ -1,5 +1,5 @@
-// A script of /etc/init.d, for daemons whose packages bring no unit. systemd makes one of it (systemd-sysv-generator(8)),
-// and so does this reader: the script starts its program, which goes into the background and is held.
+// Reads an /etc/init.d script, for daemons whose packages have no systemd unit. Like systemd-sysv-generator(8), it wraps the
+// script as a service: the script starts the daemon, which forks into the background and is then supervised.
 
 import Workloads
 
@@ -8,14 +8,14 @@ package enum InitScript {
         text.hasPrefix("#!") && text.contains("### BEGIN INIT INFO")
     }
 
-    /// - Parameter path: of the script itself.
+    /// - Parameter path: the path of the script.
     package static func read(path: String, host: HostFacts, holder: [String]) -> PlannedProgram {
         let name = path[(path.lastIndex(of: "/").map(path.index(after:)) ?? path.startIndex)...]
         var program = PlannedProgram(
             name: String(name.hasSuffix(".sh") ? name.dropLast(3) : name), command: holder + [path, "start"])
         program.directory = "/"
         program.restart = .onFailure
-        // Without the second variable, the script would redirect to systemd.
+        // Set `SYSTEMCTL_SKIP_REDIRECT`, because the script would otherwise delegate to systemd.
         program.environment = ["PATH=\(ServiceReader.searchPath)", "SYSTEMCTL_SKIP_REDIRECT=1"]
         program.settings = PlannedProgram.Setting.open(beside: [])
         if host.userID != 0 {

@@ -1,10 +1,10 @@
-// A systemd service, as Debian's packages bring them (systemd.service(5), systemd.exec(5)).
+// Reads a systemd service unit, such as those in Debian's packages (systemd.service(5), systemd.exec(5)).
 //
 // Theory of operation
 //
-//   Keys become parts of a plan, or notes: nothing is passed over in silence that would change how the program runs.
-//   Values are fixed when the file is read, those of EnvironmentFile among them; `mesh apply` again takes changes over.
-//   mesh's own keys stand in a section that systemd passes over: [X-Mesh] with `accepts=`, `calls=`, `egress=` …
+//   Each key becomes part of a `PlannedProgram` or produces a note, so nothing that affects the program is silently ignored.
+//   Values, including those from EnvironmentFile, are fixed when the unit is read; running `mesh apply` again picks up changes.
+//   mesh's own keys, such as `accepts=`, `calls=` and `egress=`, go in the section [X-Mesh], which systemd ignores.
 
 import Identity
 import Primitives
@@ -27,10 +27,12 @@ package struct ServiceReader {
         }
     }
 
+    /// Parses a unit and its drop-ins.
+    ///
     /// - Parameters:
-    ///   - unit: the unit's name, `redis-server.service`, with its instance where it has one.
-    ///   - directory: where it lies.
-    ///   - holder: the words that run a program which goes into the background (`Type=forking`).
+    ///   - unit: the unit's name, such as `redis-server.service`, including its instance if it has one.
+    ///   - directory: the directory that contains the unit file.
+    ///   - holder: the command prefix that supervises a program that forks into the background (`Type=forking`).
     package static func read(
         _ text: String, unit: String, directory: String, host: HostFacts, holder: [String]
     ) throws(FileNote) -> PlannedProgram {
@@ -57,7 +59,7 @@ package struct ServiceReader {
         return reader.program
     }
 
-    /// `systemctl cat` begins with the unit's path, which tells its name whatever its output is called.
+    /// Returns the unit's name from the path comment that starts the output of `systemctl cat`, whatever the saved file is called.
     private static func printedName(_ text: String) -> String? {
         let first = text.prefix { !$0.isLineEnd }
         guard first.hasPrefix("# /"), first.hasSuffix(".service") else { return nil }
@@ -84,7 +86,7 @@ package struct ServiceReader {
         return (try specifiers.expand(entry.value, entry.line), entry.line)
     }
 
-    /// Specifiers stand for parts of one word, whatever is in them.
+    /// Splits a value into words before expanding specifiers, so that an expansion always stays within one word.
     private func words(_ entry: UnitFile.Entry) throws(FileNote) -> [String] {
         var words: [String] = []
         for word in UnitText.words(entry.value) { words.append(try specifiers.expand(word, entry.line)) }
@@ -158,7 +160,7 @@ package struct ServiceReader {
             var paths: [String] = []
             for entry in file.list("Service", "\(key)Directory") {
                 for name in try words(entry) {
-                    // The part after a colon names a link to the directory.
+                    // Ignore the part after a colon, which names a symbolic link to the directory.
                     paths.append(try specifiers.expand(base, entry.line) + "/" + name.prefix { $0 != ":" })
                 }
             }
@@ -179,7 +181,7 @@ package struct ServiceReader {
         guard let main = found.last else {
             throw FileNote(1, "the service has no ExecStart", fix: "add ExecStart=PROGRAM to [Service]")
         }
-        // Only a oneshot has several, which run one after the other.
+        // Run all but the last command as preparation steps. Only a oneshot unit has several, which run in sequence.
         for command in found.dropLast() {
             program.preparation.steps.append(
                 .init(words: command.words, mayFail: command.mayFail, isPrivileged: command.isPrivileged))
@@ -191,7 +193,7 @@ package struct ServiceReader {
         if try last("Type")?.value == "forking" { program.command = holder + main.words }
     }
 
-    /// A program that was killed leaves the file with its process id behind, and the next one may believe it.
+    /// Returns a step that removes the unit's PID file, because a killed program leaves it behind and the next run might trust it.
     private func formerIDFile() throws(FileNote) -> [Preparation.Step] {
         guard let (name, _) = try last("PIDFile") else { return [] }
         let path = name.hasPrefix("/") ? name : try specifiers.expand("%t/", 1) + name
@@ -218,7 +220,7 @@ package struct ServiceReader {
         var isPrivileged = false
     }
 
-    /// A line may hold several commands, separated by semicolons.
+    /// Parses the commands of an `Exec…` line, which may hold several, separated by semicolons.
     private func commands(_ entry: UnitFile.Entry) throws(FileNote) -> [Command] {
         var commands: [Command] = []
         for words in try words(entry).split(separator: UnitText.semicolon) {
@@ -234,7 +236,7 @@ package struct ServiceReader {
                 if prefix == "@" { namesItself = true }
             }
             command.words[0] = String(first)
-            // The program's argv[0] can't be set, and hardly matters.
+            // Drop the custom argv[0] that the `@` prefix introduces, because mesh can't set it and it rarely matters.
             if namesItself, command.words.count > 1 { command.words.remove(at: 1) }
             if !keepsVariables {
                 command.words =
@@ -248,7 +250,8 @@ package struct ServiceReader {
         return commands
     }
 
-    /// `user=root` in [X-Mesh]: the workload is root's, and knows all users of the host; its program is the unit's user.
+    /// Handles `user=root` in [X-Mesh]. The workload then runs as root and knows all the host's users, and `setpriv` runs its
+    /// program as the unit's user.
     private mutating func becomeUserInside() throws(FileNote) {
         guard let entry = file.last("X-Mesh", "user") else { return }
         guard let name = program.user else { return }
@@ -268,7 +271,7 @@ package struct ServiceReader {
         }
     }
 
-    /// Some units only stand for others, as Debian's postgresql.service does for each of its clusters.
+    /// Adds a note if the unit only runs `true` and merely groups other units, as Debian's postgresql.service does for its clusters.
     private mutating func noteEmptiness(_ line: Int) {
         guard program.command.count == 1, program.command[0].hasSuffix("/true") else { return }
         program.notes.append(
@@ -278,12 +281,13 @@ package struct ServiceReader {
     }
 
     private mutating func readRestart() throws(FileNote) {
-        // Many units don't set `Restart`, yet users who apply them want them kept running.
+        // Default to `on-failure` except for oneshot units. Many units don't set `Restart`, but users who apply them want them
+        // kept running.
         let isTask = try last("Type")?.value == "oneshot"
         let written = try last("Restart")
         let value = (written?.value ?? (isTask ? "no" : "on-failure")).lowercased()
         if let written, !ServiceReader.restarts.contains(written.value) {
-            // systemd passes over it, and never starts the service again.
+            // Warn about an invalid value, which systemd ignores, so that it never restarts the service.
             let isNear = ServiceReader.restarts.contains(value)
             program.notes.append(
                 FileNote(
@@ -298,7 +302,7 @@ package struct ServiceReader {
             }
         for key in ["TimeoutSec", "TimeoutStopSec"] {
             guard let (text, _) = try last(key) else { continue }
-            // Zero means no limit to systemd; a day is as good.
+            // systemd treats zero as no limit, which is approximated here by one day.
             let duration = UnitText.duration(text) ?? .seconds(0)
             program.timeout = duration.nanoseconds == 0 ? .seconds(86_400) : duration
         }
@@ -316,7 +320,7 @@ package struct ServiceReader {
 // MARK: - Limits
 
 extension ServiceReader {
-    /// The limits' numbers for setrlimit(2) on Linux.
+    /// The setrlimit(2) resource number of each limit key on Linux.
     private static let limits: [(key: String, resource: UInt32)] = [
         ("LimitCPU", 0), ("LimitFSIZE", 1), ("LimitDATA", 2), ("LimitSTACK", 3), ("LimitCORE", 4),
         ("LimitRSS", 5),

@@ -1,16 +1,16 @@
 // The drop-ins that `systemctl edit` and similar tools add to a unit: the files `UNIT.d/*.conf` (systemd.unit(5)).
 
 enum UnitDropIns {
-    /// A file of a later directory replaces one of the same name.
+    /// The drop-in search directories for system units and for user units. A file in a later directory replaces one of the same name.
     private static let places: [[String]] = ["system", "user"].map { kind in
         ["/lib", "/usr/lib", "/usr/local/lib", "/run", "/etc"].map { "\($0)/systemd/\(kind)" }
     }
 
-    /// The drop-ins in order of precedence, the highest last.
+    /// Returns a unit's drop-ins in increasing order of precedence.
     ///
     /// - Parameters:
-    ///   - unit: with its instance, where it has one.
-    ///   - directory: where the unit lies.
+    ///   - unit: the unit's name, including its instance if it has one.
+    ///   - directory: the directory that contains the unit file.
     static func of(_ unit: String, in directory: String, _ host: HostFacts) -> [(file: String, text: String)]
     {
         let own = "\(host.home)/.config/systemd/user"
@@ -30,7 +30,7 @@ enum UnitDropIns {
         }
     }
 
-    /// A template's drop-ins apply to its instances, too.
+    /// Returns the unit names whose drop-ins apply: for an instance, its template's name and then its own.
     private static func names(_ unit: String) -> [String] {
         guard let at = unit.firstIndex(of: "@") else { return [unit] }
         return [unit[...at] + ".service", unit]

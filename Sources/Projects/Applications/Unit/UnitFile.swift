@@ -1,6 +1,6 @@
-// The lines of a systemd unit, by section (systemd.syntax(7)), with those of its drop-ins after them.
+// The entries of a systemd unit file (systemd.syntax(7)), followed by those of its drop-ins.
 //
-// Lines are counted on from one file to the next, so that one number says where a value stands.
+// Line numbers continue from one file to the next, so that a single number identifies both the file and the line.
 
 import Primitives
 
@@ -9,7 +9,7 @@ package struct UnitFile {
         package let section: String
         package let key: String
         package let value: String
-        /// From 1: where it begins.
+        /// The number of the entry's first line, starting at 1.
         package let line: Int
     }
 
@@ -20,16 +20,18 @@ package struct UnitFile {
 
     package init() {}
 
-    /// - Parameter dropIn: the file's name, where it adds to the unit.
+    /// Parses `text` and appends its entries.
+    ///
+    /// - Parameter dropIn: the drop-in's path, or nil for the unit file itself.
     package mutating func add(_ text: String, dropIn: String? = nil) throws(FileNote) {
         if let dropIn { dropIns.append((dropIn, lineCount)) }
         var section = ""
         var pending: (text: String, line: Int)?
-        // Lines may have any ending: CRLF is a single `Character`.
+        // `lines` accepts any line ending, including CRLF, which Swift treats as a single `Character`.
         for line in text.lines {
             lineCount += 1
             let start = line.drop { $0.isWhitespace }
-            // Comments may stand between the parts of one value.
+            // Skip comments, which may appear even between the continuation lines of a value.
             if start.hasPrefix("#") || start.hasPrefix(";") { continue }
             let joined = (pending.map { $0.text + " " } ?? "") + (pending == nil ? start : line)
             let number = pending?.line ?? lineCount
@@ -57,7 +59,7 @@ package struct UnitFile {
         }
         let key = UnitKeys.spelled(key: UnitFile.trimmed(trimmed[..<equals]), in: section)
         let value = String(UnitFile.trimmed(trimmed[trimmed.index(after: equals)...]))
-        // Decoding puts U+FFFD in place of bytes that aren't UTF-8.
+        // Detect invalid UTF-8 by the replacement character U+FFFD, which decoding has inserted.
         guard !value.contains("\u{FFFD}") || !UnitKeys.taken.contains(key) else {
             throw FileNote(line, "\(key) isn't in UTF-8", fix: "save the file as UTF-8")
         }
@@ -70,13 +72,13 @@ package struct UnitFile {
         return text
     }
 
-    /// The note with the file that its line stands in.
+    /// Returns `note` with its combined line number mapped to the drop-in file and the line within it, if it refers to a drop-in.
     func placed(_ note: FileNote) -> FileNote {
         guard let dropIn = dropIns.last(where: { $0.linesBefore < note.line }) else { return note }
         return FileNote(note.line - dropIn.linesBefore, note.error, file: dropIn.file)
     }
 
-    /// The values of a key that may stand several times; an empty one takes those before it away.
+    /// Returns the entries of a repeatable key. An empty value resets the list.
     package func list(_ section: String, _ key: String) -> [Entry] {
         entries.reduce(into: []) { found, entry in
             guard entry.section == section, entry.key == key else { return }
@@ -84,6 +86,6 @@ package struct UnitFile {
         }
     }
 
-    /// The last value of a key; nil where there is none.
+    /// Returns the last entry of a key, or nil if the key isn't set.
     package func last(_ section: String, _ key: String) -> Entry? { list(section, key).last }
 }

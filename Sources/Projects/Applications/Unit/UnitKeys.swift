@@ -1,9 +1,10 @@
-// The keys that the reader doesn't support. Each is reported, unless it has no bearing on a run.
+// Classifies systemd unit keys. Each key that `ServiceReader` doesn't support is reported, unless it doesn't affect how the
+// program runs.
 
 import Primitives
 
 enum UnitKeys {
-    /// A note for each reason, which names its keys with their lines.
+    /// Returns notes about the unsupported keys in `entries`: one note per reason, listing its keys and their lines.
     static func notes(_ entries: [UnitFile.Entry]) -> [FileNote] {
         var found: [(what: String, fix: String, entries: [UnitFile.Entry])] = []
         for entry in entries where isTold(entry) {
@@ -28,7 +29,7 @@ enum UnitKeys {
     private static func isTold(_ entry: UnitFile.Entry) -> Bool {
         !entry.section.hasPrefix("X-") && !entry.key.hasPrefix("X-") && entry.section != "Install"
             && !silent.contains(entry.key) && !taken.contains(entry.key) && !entry.value.isEmpty
-            // Stages of the host's start, which is over.
+            // Ignore references to targets, which are stages of the host's boot, because the boot is already complete.
             && !entry.value.split(separator: " ").allSatisfy { $0.hasSuffix(".target") }
     }
 
@@ -40,7 +41,7 @@ enum UnitKeys {
 
     static func spelled(section: Substring) -> String { spellings[section.lowercased()] ?? String(section) }
 
-    /// mesh's own keys are in lower case.
+    /// Returns the canonical capitalization of `key`. Keys in [X-Mesh] are lowercase.
     static func spelled(key: Substring, in section: String) -> String {
         section == "X-Mesh" ? key.lowercased() : spellings[key.lowercased()] ?? String(key)
     }
@@ -64,7 +65,7 @@ enum UnitKeys {
 
     private static let silent: Set<String> = [
         "Description", "Documentation", "GuessMainPID", "SyslogIdentifier", "NotifyAccess", "Group",
-        // Keys that aren't part of the service's run.
+        // Keys that don't affect the running program.
         "ExecReload", "RequiresMountsFor",
         "TimeoutStartSec", "RestartSec", "StartLimitIntervalSec", "StartLimitBurst", "StartLimitInterval",
         "DefaultDependencies", "KillMode", "SendSIGKILL", "SourcePath", "RemainAfterExit", "IgnoreSIGPIPE",

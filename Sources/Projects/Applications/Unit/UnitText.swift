@@ -1,10 +1,10 @@
-// Values of a unit: specifiers, words with quotes and escapes, variables, durations.
+// Parses the values in a systemd unit: specifiers, quoted and escaped words, variables and durations.
 
 import Primitives
 
 /// Expands specifiers such as `%i` (systemd.unit(5), "Specifiers").
 struct UnitSpecifiers {
-    /// `postgresql@15-main.service`.
+    /// The unit's full name, such as `postgresql@15-main.service`.
     let unit: String
     let host: HostFacts
 
@@ -14,7 +14,9 @@ struct UnitSpecifiers {
     }
     private var instance: String { parts.count > 1 ? String(parts[1]) : "" }
 
-    /// - Parameter line: for what isn't known.
+    /// Returns `text` with its specifiers expanded.
+    ///
+    /// - Parameter line: the line number to report for an unknown specifier.
     func expand(_ text: String, _ line: Int) throws(FileNote) -> String {
         var out = ""
         var rest = text[...]
@@ -67,7 +69,7 @@ struct UnitSpecifiers {
         host.read(path).map { String(decoding: $0.prefix { $0 != UInt8(ascii: "\n") }, as: UTF8.self) }
     }
 
-    /// `-` stands for `/`, and `\x2d` for `-` (systemd-escape(1)).
+    /// Reverses systemd-escape(1), in which `-` encodes `/`, and `\x2d` encodes `-`.
     static func unescaped(_ text: String) -> String {
         var out: [UInt8] = []
         var rest = Array(text.utf8)[...]
@@ -89,7 +91,7 @@ enum UnitText {
     /// The marker for a lone semicolon that isn't escaped (`\\;`). No word can contain it.
     static let semicolon = "\0"
 
-    /// Words as systemd splits them: quotes around a word, and C's escapes.
+    /// Splits `text` into words as systemd does, handling quotes and C-style escapes.
     static func words(_ text: String) -> [String] {
         var words: [String] = []
         var word: String?
@@ -132,13 +134,14 @@ enum UnitText {
         }
     }
 
-    /// `${NAME}` anywhere, and `$NAME` as a word of its own, which may be several words or none.
+    /// Substitutes `${NAME}` anywhere in a word, and `$NAME` only if it is a whole word, in which case it expands to zero or more
+    /// words.
     static func substituted(_ words: [String], _ variables: [String: String]) -> [String] {
         words.flatMap { word -> [String] in
             if word.hasPrefix("$"), word.dropFirst().allSatisfy({ $0 == "_" || $0.isLetter || $0.isNumber }),
                 word.count > 1
             {
-                // Only the line itself can end a command.
+                // Treat a semicolon in a variable's value as a literal, because only the unit's own line can separate commands.
                 return UnitText.words(variables[String(word.dropFirst())] ?? "").map {
                     $0 == semicolon ? ";" : $0
                 }
@@ -160,7 +163,7 @@ enum UnitText {
         }
     }
 
-    /// `90`, `1min 30s`, `500ms`; nil for `infinity` and anything that isn't a duration.
+    /// Parses a duration such as `90`, `1min 30s` or `500ms`. Returns nil for `infinity` and for invalid text.
     static func duration(_ text: String) -> MonotonicTime.Duration? {
         let units: [String: Double] = [
             "ms": 1, "msec": 1, "s": 1000, "sec": 1000, "second": 1000, "seconds": 1000,

@@ -1,4 +1,4 @@
-// Compiles a file with `alerts:` to its receivers, or reports its errors. No message repeats an address or a password.
+// Compiles a file with `alerts:` into its receivers, or reports its errors. Error messages never include a URL or a password.
 
 import Applications
 import ConfigFiles
@@ -17,7 +17,7 @@ package enum AlertsFile {
     private static let example =
         "set ntfy:, slack:, discord: or hook: to a URL, or set mail: and server:"
 
-    /// - Parameter variable: the value of `${NAME}`.
+    /// - Parameter variable: returns the value to substitute for `${NAME}`.
     package static func compile(
         _ bytes: [UInt8], file: String,
         variable: @escaping (String) -> String? = { getenv($0).map { String(cString: $0) } }
@@ -30,7 +30,8 @@ package enum AlertsFile {
         }
     }
 
-    /// Compose passes over keys that begin with `x-`, and nobody would notice that no alerts come.
+    /// Throws if a compose file contains `alerts:`. Compose ignores keys that begin with `x-`, so the alerts would silently never
+    /// be sent.
     package static func refuse(inCompose file: String) throws(ConfigurationFailure) {
         let bytes = try ConfigurationCompiler.content(file, atMost: Limits.composeFileBytesMaximum)
         guard bytes.contains("alerts:".utf8),
@@ -136,7 +137,9 @@ package enum AlertsFile {
         }
     }
 
-    /// - Parameter form: nil for a bare address, whose server tells it.
+    /// Parses a webhook receiver.
+    ///
+    /// - Parameter form: the receiver's type, or nil for a bare URL, whose host name determines the type.
     private static func hook(
         _ form: AlertReceiver.Form?, _ value: YAMLValue, _ reader: Reader
     ) throws(ConfigurationProblem) -> AlertReceiver {

@@ -6,7 +6,7 @@ import Primitives
 import SystemIO
 import Workloads
 
-/// The file with `alerts:` among those that are applied.
+/// The alert receivers from the file with `alerts:` that was passed to `mesh apply`.
 package struct AppliedAlerts {
     package let source: String
     package let receivers: [AlertReceiver]
@@ -16,16 +16,16 @@ package struct AppliedAlerts {
         self.receivers = receivers
     }
 
-    /// The line of `mesh apply --diff`.
+    /// Returns the line that `mesh apply --diff` prints for the alert settings.
     package func preview(_ paths: MeshPaths) throws -> String {
         guard try StoredAlerts(paths).settings.receivers != receivers else { return "nothing changes" }
         return "would go to "
             + (receivers.isEmpty ? "nobody" : receivers.map(\.label).joined(separator: ", "))
     }
 
-    /// Waits until the living managers have them.
+    /// Stores the alert settings, and waits up to ten seconds for the reachable managers to receive them.
     ///
-    /// - Returns: notes.
+    /// - Returns: notes for the user.
     package func carryOut(_ directories: MeshDirectories, _ outcomes: inout ManagedOutcomes) throws
         -> [String]
     {
@@ -39,7 +39,7 @@ package struct AppliedAlerts {
             (settings.receivers, settings.time) = (
                 receivers, max(WallTime.current(), settings.time + .milliseconds(1))
             )
-            // The runner takes the last client for the author.
+            // Contact the runner first, because it records its most recent client as the author of the change.
             _ = try runner.list()
             try KeyFiles.makeDirectory(paths.alertsDirectory)
             try KeyFiles.replace(paths.alertSettingsFile, settings.encoded())

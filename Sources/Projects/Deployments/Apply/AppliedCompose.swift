@@ -1,4 +1,4 @@
-// From compose files to workloads: a project, and what its services need before they can start.
+// A compose project as `mesh apply` loads it: its workloads, and the prerequisites for starting its services.
 
 import Applications
 import Glibc
@@ -13,10 +13,10 @@ import Workloads
 
 package struct AppliedCompose {
     package let plan: ComposePlan
-    /// The first of its files.
+    /// The path of the project's first compose file.
     package let source: String
     package private(set) var workloads: [AppliedWorkload] = []
-    /// Files that volumes name, and that aren't there.
+    /// The findings about mounted host paths that don't exist.
     package private(set) var missing: [ComposeFinding] = []
     package let networks: SharedNetworks
     @Boxed package private(set) var known: KnownProject
@@ -26,10 +26,10 @@ package struct AppliedCompose {
     private let received: ReceivedProject?
 
     /// - Parameters:
-    ///   - files: whole paths; a later file overrides those before it.
-    ///   - isSearched: whether the command named no file.
-    ///   - directories: where kept specs lie.
-    ///   - runsCommands: whether the commands of secrets run now, so that a new value is a change.
+    ///   - files: the absolute paths of the compose files. Later files override earlier ones.
+    ///   - isSearched: whether the files were found by the default search, because the command named none.
+    ///   - directories: the locations of mesh's state, including the specs of managed workloads.
+    ///   - runsCommands: whether to run the secrets' commands now, so that a new value is detected as a change.
     package init(
         _ files: [String], _ options: ComposeSelection, isSearched: Bool, trustDomain: String?,
         directories: MeshPaths, runsCommands: Bool = false
@@ -77,7 +77,8 @@ package struct AppliedCompose {
         GrantedFiles.mark(&workloads, in: directories)
     }
 
-    /// A device is never made, and in a domain it may be another host's.
+    /// Returns an error for each missing host path that mesh won't create. Devices are never created, but aren't checked in a
+    /// domain, where they may be on another host.
     private static func missingFiles(of workload: ComposeWorkload, in file: String, _ paths: MeshPaths)
         -> [ComposeFinding]
     {
@@ -96,7 +97,7 @@ package struct AppliedCompose {
         }
     }
 
-    /// Whether the domain has that file as data already, so that this checkout needs none.
+    /// Returns whether the domain already stores the data for this mount path, so that the path needn't exist in this checkout.
     private static func isInDomain(
         _ path: String, of workload: ComposeWorkload, in file: String, _ paths: MeshPaths
     ) -> Bool {
@@ -113,7 +114,7 @@ package struct AppliedCompose {
         } == true
     }
 
-    /// The paths with which another machine reads the same project.
+    /// Returns `path` in the absolute form with which another machine reads the same project.
     package func sentPath(_ path: String) -> String {
         known.identity.followsLinks ? FilePath.resolved(TypedPath.whole(path)) : TypedPath.whole(path)
     }
@@ -121,15 +122,15 @@ package struct AppliedCompose {
     /// The files of `--env-file` or `COMPOSE_ENV_FILES`.
     package var envFiles: [String] { inputs.envFiles }
 
-    /// Whether `mesh config export` has written these files, of a project of this name.
+    /// Whether these files were written by `mesh config export` for a project of this name.
     package var isExport: Bool { inputs.shell[ComposeInputs.exportVariable] == plan.namespace }
 
     /// The findings that keep the project from being applied.
     package var refusals: [ComposeFinding] { plan.findings.filter(\.isRefusal) + missing }
 
-    /// Throws all refusals at once.
+    /// Throws a single error that lists all problems that prevent the project from being applied.
     ///
-    /// - Parameter isForOtherHost: whether paths that are missing here may exist on the host that runs the project.
+    /// - Parameter isForOtherHost: whether to ignore missing paths, because they may exist on the host that runs the project.
     package func refuse(isForOtherHost: Bool = false) throws(ConfigurationFailure) {
         let problems = (isForOtherHost ? plan.findings : refusals).compactMap {
             finding -> ConfigurationProblem? in
@@ -150,7 +151,7 @@ package struct AppliedCompose {
         (notes.typedDirectory, notes.isEjected) = (typedDirectory, isEjected)
         for volume in plan.project.namedVolumes { notes.volumeNames[volume.meshName] = volume.dockerName }
         let names: [String] = workloads.map(\.spec.workload.name)
-        // A service that has left the file doesn't keep the former checkout's data for itself.
+        // Also reassign services that were removed from the file, so that they don't retain a claim on the previous checkout's data.
         let former = Set(names.compactMap { notes.serviceDirectories[$0] })
         for name in names + notes.serviceDirectories.filter({ former.contains($0.value) }).keys {
             notes.serviceDirectories[name] = received?.origin ?? plan.project.directory
@@ -158,7 +159,8 @@ package struct AppliedCompose {
         try projects.record(known.identity, notes)
     }
 
-    /// Two directories may have the same name by chance, and the project in one would lose its workloads or data to the other.
+    /// Throws if a different directory already uses the project's name. Directory names may collide by chance, and one project
+    /// would then lose its workloads or data to the other.
     package func refuseOutsiders(in paths: MeshPaths) throws(CommandError) {
         guard !hasExplicitName, !known.identity.isAlias, known.typedDirectory != typedDirectory else {
             return
@@ -166,14 +168,16 @@ package struct AppliedCompose {
         for (name, spec) in kept(in: paths) where spec.source != source {
             let directory: String = FilePath.directory(of: spec.source)
             let ownName: String = directory.split(separator: "/").last.map(String.init) ?? ""
-            // The other project has an explicit name, or its directory has been renamed or is another host's.
+            // There is no collision if the other project has an explicit name, or its directory was renamed or is on another host.
             guard spec.isOfCompose, ProgramName.label(ownName) == ProgramName.label(plan.project.name),
                 FileStatus(spec.source) != nil,
                 FilePath.resolved(directory) != FilePath.resolved(plan.project.directory)
             else { continue }
-            // The domain's project may have been applied on another host, from another directory.
+            // Check whether the workload is deployed only locally, because a domain-wide project may have been applied from a
+            // directory on another host.
             let isOwn = StoredOrders.order(PlacementOrder.key(of: name), .domain, in: paths)?.spec == nil
-            // A project that was sent here has another directory than the one that it was first applied from.
+            // A project received from another machine is expected to be in a different directory than the one that it was first
+            // applied from.
             if let received, !isOwn || !hasOwnBinds(spec) || directory == received.directory { continue }
             guard isOwn || !isExport && StoredOrders.isSignedHere(name, in: paths) else { continue }
             throw CommandError(
@@ -189,9 +193,9 @@ package struct AppliedCompose {
             .map { ($0.key, $0.value) }
     }
 
-    /// Services that were applied of the same file, and that it doesn't name any more.
+    /// Returns a note for each deployed service that came from this file but is no longer in it.
     ///
-    /// - Parameter includesProfiles: whether the services count whose profiles aren't chosen.
+    /// - Parameter includesProfiles: whether to also report services whose profiles aren't enabled.
     package func leftovers(in paths: MeshPaths, includesProfiles: Bool) -> [String] {
         let inactive: [WorkloadName] = includesProfiles ? [] : ProjectOutline(self).services.workloads
         let names = Set(workloads.map(\.configuration.workload) + inactive)
@@ -201,9 +205,9 @@ package struct AppliedCompose {
         }
     }
 
-    /// Those of them that no profile would bring back.
+    /// Returns the deployed services that are no longer in the file under any profile.
     ///
-    /// - Parameter ofAllFiles: whether the services count that were applied from another file of this project, as with docker.
+    /// - Parameter ofAllFiles: whether to include services applied from the project's other files, as Docker does.
     package func departed(in paths: MeshPaths, ofAllFiles: Bool = false) -> [WorkloadName] {
         let known: [String] = (plan.project.root["services"]?.entries ?? []).map { ProgramName.label($0.key) }
         let names = Set(workloads.map(\.configuration.workload))
@@ -221,7 +225,8 @@ package struct AppliedCompose {
                 return FileStatus(spec.source) != nil
                     && FilePath.resolved(spec.source) != FilePath.resolved(source)
             }
-            // All directories of the sender become one directory here, so their binds would be mixed.
+            // Treat another directory of the sender as a separate file only if the service has no writable bind mounts there,
+            // because all its directories map to one here and their mounts would be mixed.
             let sender: String = senders[name.name] ?? received.origin
             return !isOfSameFile(spec) || sender != received.origin && !hasOwnBinds(spec)
         }
@@ -232,14 +237,15 @@ package struct AppliedCompose {
         spec.mounts.contains { !$0.isReadOnly && $0.path?.isWithin(path: spec.directory) == true }
     }
 
-    /// The file may have moved to another directory, or have got another of compose's default names.
+    /// Returns whether `spec` came from this compose file, which may have moved to another directory or been renamed to another
+    /// default name.
     private func isOfSameFile(_ spec: WorkloadSpec) -> Bool {
         let names: [String] = [source, spec.source].map { String($0.split(separator: "/").last ?? "") }
         return spec.source == source
             || spec.isOfCompose && (names[0] == names[1] || names.allSatisfy(ComposeDirectory.names.contains))
     }
 
-    /// mesh's own settings that have no effect where or as they are written.
+    /// Notes about mesh-specific settings that have no effect because they are misplaced or malformed.
     package var ignoredSettings: [FileNote] {
         plan.findings.compactMap { finding in
             guard case .ignored(let what, let fix) = finding.fate else { return nil }
@@ -251,7 +257,7 @@ package struct AppliedCompose {
     /// The settings that are applied differently than written, a line each.
     package var notes: [String] {
         let others = plan.findings.compactMap { finding -> String? in
-            // A service whose profile isn't chosen is no surprise.
+            // Skip findings about a whole service, because it is expected that a service with a disabled profile doesn't run.
             guard case .otherwise(let how) = finding.fate, finding.key.count(where: { $0 == "." }) > 1 else {
                 return nil
             }
@@ -267,7 +273,7 @@ package struct AppliedCompose {
     }
 }
 
-/// Free ports of the host, which a workload keeps once it has them.
+/// Allocates free host ports for published ports. A workload keeps its port on later applies.
 final class ComposePorts {
     private let directories: MeshPaths
     private let trustDomain: String?
@@ -281,7 +287,7 @@ final class ComposePorts {
     func free(_ workload: WorkloadName, _ wanted: Publication, _ range: ClosedRange<UInt16>) -> UInt16? {
         if let kept = kept(workload, wanted, range) { return kept }
         let isAny = range == 1...UInt16.max
-        // Zero has the kernel choose.
+        // If any port will do, bind to port 0 so that the kernel chooses one, trying up to 16 times.
         for port in isAny ? Array(repeating: 0, count: 16) : Array(range) {
             guard let port = ComposePorts.bound(port, wanted),
                 taken.insert(ServicePort(port, wanted.port.protocol)).inserted
@@ -306,7 +312,7 @@ final class ComposePorts {
         return same?.port.port
     }
 
-    /// The port that could be taken just now; nil where somebody has it.
+    /// Binds `port` briefly to test it. Returns the bound port, or nil if it is unavailable.
     private static func bound(_ port: UInt16, _ wanted: Publication) -> UInt16? {
         let kind: Socket.Kind = wanted.port.protocol == .udp ? .datagrams : .stream
         let endpoint = Endpoint(IPAddress(v4: wanted.address?.v4 ?? 0), port)

@@ -1,4 +1,4 @@
-// The images of managed workloads are fetched before anything is started, so that a name that is wrong changes nothing.
+// Fetches the images of managed workloads before anything is started, so that a wrong image name changes nothing.
 
 import Applications
 import Glibc
@@ -11,13 +11,13 @@ package enum AppliedImages {
     /// Fetches missing images, and adopts each image's own health check.
     ///
     /// - Parameters:
-    ///   - pulls: else only those that are here are looked at.
-    ///   - isFresh: they have just been fetched again.
+    ///   - pulls: whether to fetch missing images. If false, only locally known images are used.
+    ///   - isFresh: whether the images have just been pulled again.
     package static func complete(
         _ workloads: inout [AppliedWorkload], in paths: MeshPaths, pulls: Bool, isFresh: Bool = false
     ) throws(CommandError) {
         let store = ImageStore(paths: paths)
-        // Decoding a spec's config takes long, so the orders are searched once for each image.
+        // Cache the health check of each image, because searching the orders requires decoding their configs, which is slow.
         lazy var checked: [WorkloadSpec] = StoredOrders.versions(in: paths).filter { $0.health != nil }
         var checks: [String: HealthCheck?] = [:]
         func healthCheck(_ digest: String, _ name: ImageName) -> HealthCheck? {
@@ -74,9 +74,9 @@ package enum AppliedImages {
         }
     }
 
-    /// Keeps the logins and the proxy with which the runner is to look for newer images.
+    /// Saves the registry logins and proxy settings that the runner needs to check for newer images.
     ///
-    /// - Returns: a warning for each registry that would refuse it.
+    /// - Returns: a warning for each image whose update checks would fail.
     package static func prepareUpdates(of workloads: [AppliedWorkload], in paths: MeshPaths) -> [String] {
         let followed: [ImageName] = workloads.filter(\.configuration.placement.update.isSet).flatMap(
             \.configuration.images
@@ -97,7 +97,8 @@ package enum AppliedImages {
         }
     }
 
-    /// The standing spec, where `update:` has chosen its images. This host may have an older one under the name, or one that failed.
+    /// Returns the deployed spec if `update:` has chosen its images, which then take precedence. This host's image of the same
+    /// name may be older, or may have failed.
     private static func updatedSpec(
         of workload: AppliedWorkload, in paths: MeshPaths, isFresh: Bool
     ) throws(CommandError) -> WorkloadSpec? {
@@ -118,7 +119,7 @@ package enum AppliedImages {
 }
 
 extension AppliedWorkload {
-    /// Services in another one's network have the checks of their images, too.
+    /// Applies an image's health check to the services that use the image and share another service's network.
     fileprivate mutating func checkMembers(of image: String, by health: HealthCheck) {
         for (member, var program) in zip(compose?.members ?? [], configuration.programs).dropFirst()
         where program.image.name == image && !member.isUnchecked

@@ -1,4 +1,4 @@
-// From Kubernetes' manifests to workloads.
+// Kubernetes manifests as `mesh apply` loads them, converted to workloads.
 
 import Applications
 import ConfigFiles
@@ -14,13 +14,13 @@ package struct AppliedManifests {
     package let files: [String]
     package let plan: ManifestPlan
     package private(set) var workloads: [AppliedWorkload] = []
-    /// Directories and files of the host's that volumes name, and that aren't there.
+    /// The findings about mounted host paths that don't exist.
     private(set) var missing: [ComposeFinding] = []
 
     /// - Parameters:
-    ///   - files: whole paths, whose objects know each other.
-    ///   - namespace: of objects that name none.
-    ///   - location: where kept specs lie.
+    ///   - files: the absolute paths of the manifests, whose objects may refer to each other.
+    ///   - namespace: the namespace for objects that don't specify one.
+    ///   - directories: the locations of mesh's state, including the specs of managed workloads.
     package init(_ files: [String], namespace: String, trustDomain: String?, directories: MeshPaths) throws {
         self.files = files
         var documents: [ComposeValue] = []
@@ -52,10 +52,11 @@ package struct AppliedManifests {
         }
     }
 
-    /// Whether a file is of Kubernetes: by its text, since templates that aren't rendered are no YAML.
+    /// Returns whether a file is a Kubernetes manifest. Scans its text instead of parsing it, because unrendered templates aren't
+    /// valid YAML.
     package static func isOne(_ bytes: [UInt8]) -> Bool {
         guard let text = try? SavedText.utf8(bytes) else { return false }
-        // Old line ends, too, which YAML knows.
+        // Split at carriage returns too, because YAML accepts them as line endings.
         let lines = text.split { $0 == UInt8(ascii: "\n") || $0 == UInt8(ascii: "\r") }
         func hasKey(_ key: String) -> Bool {
             lines.contains { $0.starts(with: "\(key):".utf8) || $0.starts(with: "\"\(key)\":".utf8) }
@@ -97,7 +98,7 @@ package struct AppliedManifests {
     /// The findings that keep the manifests from being applied.
     package var refusals: [ComposeFinding] { findings.filter(\.isRefusal) }
 
-    /// Throws all refusals at once.
+    /// Throws a single error that lists all problems that prevent the manifests from being applied.
     package func refuse() throws(ConfigurationFailure) {
         let problems = refusals.compactMap { finding -> ConfigurationProblem? in
             guard case .refused(let what, let fix) = finding.fate else { return nil }
@@ -112,7 +113,7 @@ package struct AppliedManifests {
         for file in plan.files { try AppliedManifests.write(file, in: paths) }
     }
 
-    /// Writes a file in a volume, whose directories any user of an image may enter.
+    /// Writes a file into a volume, and creates its parent directories so that any user in a container can enter them.
     private static func write(_ file: ManifestFile, in paths: MeshPaths) throws(CommandError) {
         let location = paths.volumeDirectory(file.path, of: file.namespace)
         var parent = FilePath.directory(of: paths.volumeDirectory("x", of: file.namespace))

@@ -8,10 +8,10 @@ import Images
 import Workloads
 
 package struct AppliedNeeds {
-    /// Needs that nothing meets yet, a line each.
+    /// A note for each dependency that no known workload satisfies yet.
     package private(set) var notes: [String] = []
 
-    /// Refuses what could never start.
+    /// Checks the dependencies, and throws if a workload could never start.
     package init(_ applied: [AppliedWorkload], in paths: MeshPaths) throws(CommandError) {
         var specs = StoredOrders.specs(in: paths)
         for workload in applied { specs[workload.spec.workload] = workload.spec }
@@ -51,7 +51,7 @@ package struct AppliedNeeds {
         }
     }
 
-    /// Whether its image may have a check of its own, and isn't here yet.
+    /// Returns whether the workload's image isn't on this host yet, so that it is unknown whether the image has a health check.
     private static func isUnknown(
         _ name: WorkloadName, _ applied: [AppliedWorkload], _ paths: MeshPaths
     ) -> Bool {

@@ -1,4 +1,4 @@
-// Converts other tools' files to workloads with mesh's own config.
+// Converts systemd units, init scripts and Procfiles to workloads.
 
 import Applications
 import ConfigFiles
@@ -12,9 +12,9 @@ import Workloads
 
 package struct AppliedPrograms {
     package let path: String
-    /// As its user called it, where that is a link.
+    /// The file's name as the user gave it, if that name is a symbolic link.
     package var name: String?
-    /// The directory that the file lies in.
+    /// The directory that contains the file.
     package let directory: String
 
     package init(path: String, name: String? = nil, directory: String) {
@@ -23,7 +23,7 @@ package struct AppliedPrograms {
         self.directory = directory
     }
 
-    /// Nil where the file has none of the supported formats.
+    /// Parses the file into workloads. Returns nil if it has none of the supported formats.
     package func read(_ bytes: [UInt8]) throws -> [AppliedWorkload]? {
         guard let text = (try? SavedText.utf8(bytes)).map({ String(decoding: $0, as: UTF8.self) }) else {
             return nil
@@ -55,7 +55,8 @@ package struct AppliedPrograms {
         }
     }
 
-    /// A workload's file would be told that it begins wrongly.
+    /// Throws a specific error if the file looks like a Procfile but isn't named like one. Parsed as a workload's config, it
+    /// would get a misleading error about its first line.
     private func refuseNameless(_ text: String) throws(FileNote) {
         let isOther =
             path.hasSuffix(".yaml") || path.hasSuffix(".yml")

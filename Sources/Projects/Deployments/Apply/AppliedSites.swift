@@ -1,4 +1,4 @@
-// `mesh apply`'s part in sites: it completes them for their orders, and waits until they are served.
+// The steps of `mesh apply` for sites: it fills in their details for the deployment orders, and waits until they are served.
 
 import AgentLogic
 import Applications
@@ -14,7 +14,7 @@ import Workloads
 
 package enum AppliedSites {
     private static let timeoutMilliseconds = 60_000
-    /// The agent looks again within this time, and may find a problem mended.
+    /// How long a site's problem is treated as transient. The site agent checks again within this time, and may find it fixed.
     private static let graceMilliseconds = 4_000
 
     /// Gives each site its port, files and password hashes, and lets `mesh/sites` call the workloads.
@@ -55,14 +55,14 @@ package enum AppliedSites {
         return workloads
     }
 
-    /// Adds the standing routes of other workloads to the applied ones.
+    /// Reports conflicts between the applied routes and the deployed routes of other workloads, which it adds to `routes`.
     private static func refuseConflicts(
         _ routes: inout [SitePlan.Route], with standing: [SitePlan.Route],
         _ workloads: inout [AppliedWorkload]
     ) throws {
         let names = Set(workloads.map(\.spec.workload))
         for (index, route) in routes.enumerated() {
-            // An unchanged site is as old as it was. Any other must not displace a standing one.
+            // An unchanged site keeps its original claim time. A new or changed site must not displace a deployed site.
             routes[index].claims = standing.first { $0.id == route.id }?.claims
         }
         let losers = Set(SitePlan(standing).conflicts.filter { names.contains($0.other) }.map(\.site))
@@ -72,7 +72,7 @@ package enum AppliedSites {
                 continue
             }
             try refuse(workloads[index], conflict.failure.what, fix: conflict.failure.fix)
-            // A host of 0.2.0 would give the site to the workload whose name sorts first.
+            // Remove the conflicting site from the spec, because a 0.2.0 host would give it to the workload whose name sorts first.
             if !names.contains(conflict.other) {
                 workloads[index].spec.placement.sites = workloads[index].spec.placement.sites.compactMap {
                     site in
@@ -107,7 +107,7 @@ package enum AppliedSites {
             guard bytes.count <= 65_536 else {
                 throw CommandError("\(path) is larger than 64 KiB", fix: "specify a PEM file")
             }
-            // Editors add a byte order mark, and Windows other line ends.
+            // Strip carriage returns and non-ASCII bytes, because editors may add Windows line endings and a byte order mark.
             site.contents[key] = String(decoding: bytes.filter { $0 != 13 && $0 < 128 }, as: UTF8.self)
         }
         for key in ["certificate", "trust"]
@@ -118,7 +118,8 @@ package enum AppliedSites {
         return site
     }
 
-    /// Caddy would refuse its whole config for one bad pair.
+    /// Verifies that a user-supplied certificate covers the site's names and matches its key, because one bad pair makes Caddy
+    /// reject its whole config.
     private static func checkOwnCertificate(of site: Site, _ paths: MeshPaths) throws {
         guard let certificate = site.contents["certificate"], let key = site.contents["key"],
             let facts = CertificateFacts(pem: certificate)
@@ -144,7 +145,7 @@ package enum AppliedSites {
         }
     }
 
-    /// By the first of these that names any: `serves`, `publish`, `health`, the image.
+    /// Infers the program's port from the first of these that specifies any: `serves`, `publish`, `health`, the image.
     private static func port(of workload: AppliedWorkload, _ paths: MeshPaths) throws -> UInt16 {
         let configuration = workload.configuration
         var checked: [UInt16] = []
@@ -161,7 +162,7 @@ package enum AppliedSites {
             },
         ]
         let ports = Set(hints.first { !$0.isEmpty } ?? [])
-        // A dry run doesn't fetch the image.
+        // Prefer port 80, and also assume it if the image is missing, because a dry run doesn't fetch the image.
         if ports.contains(80) || ports.isEmpty && image == nil && !configuration.image.name.isEmpty {
             return 80
         }
@@ -176,9 +177,9 @@ package enum AppliedSites {
         return only
     }
 
-    // MARK: Waiting
+    // MARK: Waiting for sites to be served
 
-    /// Adds a line for each site. A certificate that has failed before is tried again at once.
+    /// Waits for the applied sites, and adds their outcomes. A certificate order that failed earlier is retried immediately.
     package static func report(
         _ workloads: [AppliedWorkload], _ paths: MeshPaths, _ outcomes: inout ManagedOutcomes
     )
@@ -231,18 +232,20 @@ package enum AppliedSites {
 }
 
 extension AppliedWorkload {
-    /// Manifests apply whether or not their Ingress can be served, as they did in earlier releases.
+    /// Whether the workload comes from a Kubernetes manifest. Manifests are applied even if their Ingress can't be served, as in
+    /// earlier releases.
     fileprivate var hasIngress: Bool { compose?.service.contains("/") == true }
 }
 
-/// Orders carry bcrypt hashes, which the system's libcrypt makes.
+/// Hashes site passwords with the system's libcrypt, because deployment orders carry only bcrypt hashes.
 enum SitePassword {
     private typealias Salting =
         @convention(c) (UnsafePointer<CChar>, UInt, UnsafePointer<UInt8>, Int32) -> UnsafePointer<CChar>?
     private typealias Hashing =
         @convention(c) (UnsafePointer<CChar>, UnsafePointer<CChar>) -> UnsafePointer<CChar>?
 
-    /// `USER:HASH`. The salt follows from the names, so that an unchanged file changes nothing.
+    /// Converts `USER:PASSWORD` to `USER:HASH`. The salt is derived from the workload and user names, so that reapplying an
+    /// unchanged file changes nothing.
     static func hashed(_ entry: String, for workload: WorkloadName) throws -> String {
         let user = entry.prefix { $0 != ":" }
         let password = String(entry.dropFirst(user.count + 1))

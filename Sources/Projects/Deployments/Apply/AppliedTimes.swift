@@ -1,4 +1,4 @@
-// When applied workloads are started, where that is by a schedule.
+// Validates and reports the schedules of applied workloads.
 
 import Glibc
 import HostClient
@@ -11,7 +11,7 @@ import Workloads
 package enum AppliedTimes {
     private static let zones = "/usr/share/zoneinfo"
 
-    /// Refuses a time zone that this host doesn't know, which the C library would take for UTC.
+    /// Throws if the config names a time zone that this host doesn't know, which the C library would silently treat as UTC.
     static func refuseUnknownZone(of configuration: WorkloadConfiguration, in source: String)
         throws(CommandError)
     {

@@ -11,8 +11,8 @@ import Workloads
 
 extension AppliedWorkload {
     /// - Parameters:
-    ///   - name: what the file calls it, for a message.
-    ///   - way: how its settings can be shortened.
+    ///   - name: the workload's name in the file, for error messages.
+    ///   - way: advice on how to shorten the settings, appended to the error if they are too large.
     init(
         _ workload: ComposeWorkload, called name: String, source: String, directory: String, way: String
     ) throws(ConfigurationFailure) {

@@ -1,4 +1,4 @@
-// Refuses a port or an address that a standing order has, before anything is changed.
+// Checks, before anything is changed, that no applied port or site address is already claimed by a current deployment order.
 
 import Applications
 import HostClient
@@ -10,7 +10,7 @@ import Primitives
 import Workloads
 
 enum ClaimChecks {
-    /// `SitePlan` finds the conflicts between sites that this host can read.
+    /// Throws if a port or site address is taken. Conflicts between sites that this host can read are left to `SitePlan`.
     ///
     /// - Parameter removed: the workloads that the same command removes.
     static func refuse(_ applied: [AppliedWorkload], removing removed: [WorkloadName], _ runner: RunnerClient)

@@ -27,14 +27,14 @@ package struct ComposeNeeds {
         self.received = received
     }
 
-    /// Leaves nothing but images behind.
+    /// Pulls and builds the workloads' images. Changes nothing except the stored images.
     ///
-    /// - Parameter project: all services, whose images these may start from.
+    /// - Parameter project: all the project's services, whose built images may be the base images of `workloads`.
     package func bringImages(_ workloads: [AppliedWorkload], among project: [AppliedWorkload]? = nil)
         throws(CommandError)
     {
         if !isFresh { followDomain(workloads) }
-        // With --pull, a workload's own image is fetched below.
+        // With `--pull`, skip workloads that have their own image, because it is fetched below anyway.
         let followed = workloads.filter { !isFresh || $0.configuration.image.name.isEmpty }
         ImageStore(paths: paths).follow(followed.flatMap { $0.compose?.followedImages ?? [] })
         let services = workloads.compactMap(\.compose).flatMap(\.services)
@@ -58,7 +58,7 @@ package struct ComposeNeeds {
         }
     }
 
-    /// Writes nothing unless all secrets and configs can be read.
+    /// Writes the workloads' secrets and configs. Writes nothing unless all of them can be read.
     package func writeFiles(_ workloads: [AppliedWorkload]) throws(CommandError) {
         var files: [(file: ComposeWorkload.ManagedFile, content: [UInt8], namespace: String)] = []
         for case let workload? in workloads.map(\.compose) {
@@ -73,7 +73,8 @@ package struct ComposeNeeds {
 
     // MARK: Images
 
-    /// An unchanged file changes nothing, whichever images this manager happens to have.
+    /// Fetches the exact images that are already deployed, so that reapplying an unchanged file changes nothing, whichever images
+    /// this manager has.
     private func followDomain(_ workloads: [AppliedWorkload]) {
         let store = ImageStore(paths: paths)
         var seen: Set<ImageName> = []
@@ -97,7 +98,7 @@ package struct ComposeNeeds {
         }
     }
 
-    /// Handles pull policies that ask for more than the image's presence.
+    /// Enforces the pull policies `always` and `never`, and pulls the image again if `isFresh`.
     private func fetch(_ name: ImageName, _ pulling: ComposeWorkload.Pulling) throws(CommandError) {
         let store = ImageStore(paths: paths)
         if pulling == .never {
@@ -108,7 +109,8 @@ package struct ComposeNeeds {
         }
         if isFresh || pulling == .always {
             do throws(CommandError) { _ = try store.bring(ImageSource(of: name), as: name) } catch {
-                // A file's pull policy is no reason to stay down while a registry is unreachable.
+                // Fall back on the local image, so that `pull_policy: always` doesn't keep a service down while its registry is
+                // unreachable.
                 guard !isFresh, store.image(name) != nil else { throw error }
                 store.warnOfStale(name, error)
             }
@@ -125,7 +127,7 @@ package struct ComposeNeeds {
         }
     }
 
-    /// A volume that is one file.
+    /// Writes a secret or config as a single-file volume.
     private func keep(_ file: ComposeWorkload.ManagedFile, _ content: [UInt8], of namespace: String)
         throws(CommandError)
     {
@@ -133,7 +135,7 @@ package struct ComposeNeeds {
         try PrivateDirectory.make(FilePath.directory(of: location), in: paths)
         let draft = "\(location).\(getpid())"
         try FileContent.write(content, to: draft)
-        // The file is opened first, since its final owner and mode may close it to this user.
+        // Open the file first, because its final owner and mode may deny this user access.
         let descriptor: Int32 = open(draft, O_RDONLY | O_CLOEXEC)
         guard descriptor >= 0 else { throw DiskSpace.failure(location) }
         defer { close(descriptor) }

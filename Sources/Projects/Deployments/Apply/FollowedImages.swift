@@ -1,12 +1,12 @@
-// Kubernetes fetches an image of the tag `latest` again whenever a Pod is made. One that was imported or built here has no
-// registry to ask, and so mesh notes which ones were fetched.
+// Pulls images tagged `latest` again, as Kubernetes does whenever it creates a Pod. mesh records which images were pulled,
+// because imported or locally built images have no registry.
 
 import HostSupport
 import Images
 import Workloads
 
 extension ImageStore {
-    /// Fetches these images again. If a registry is unreachable, the local image stays.
+    /// Pulls the named images again if they came from a registry. If the registry is unreachable, the local image is used.
     func follow(_ names: [String]) {
         for case let name? in Set(names).sorted().map({ try? ImageName(parsing: $0) }) where isFetched(name) {
             do throws(CommandError) { _ = try bring(ImageSource(of: name), as: name) } catch {

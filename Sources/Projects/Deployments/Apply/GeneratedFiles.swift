@@ -1,4 +1,4 @@
-// The secrets and configs of a project as they will lie on the disk, before any is written.
+// Predicts a project's secret and config files as they will be stored on disk, before any is written.
 
 import Applications
 import Glibc
@@ -10,10 +10,10 @@ import SystemIO
 import Workloads
 
 package struct GeneratedFiles {
-    /// By `NAMESPACE/NAME`.
+    /// The compose secrets and configs, keyed by volume as `NAMESPACE/NAME`.
     private var managed: [String: ComposeWorkload.ManagedFile] = [:]
     private var ofManifests: [String: [String: [UInt8]]] = [:]
-    /// The host's ids for each owner of the image's.
+    /// A cache of the host's user and group ids for each owner in the image's ids.
     private var owners: [String: (user: UInt32, group: UInt32)] = [:]
 
     package init(_ workloads: [AppliedWorkload], manifests: AppliedManifests?) {
@@ -28,7 +28,8 @@ package struct GeneratedFiles {
         }
     }
 
-    /// Empty if the files are too large to travel, or this user won't be able to read them.
+    /// Returns the files of a generated volume. Empty for a compose secret or config that is too large to embed in an order, or
+    /// that this user won't be able to read.
     package mutating func files(of volume: String) throws -> [CarriedFile] {
         guard let file = managed[volume] else {
             let sorted: [(key: String, value: [UInt8])] = (ofManifests[volume] ?? [:]).sorted {
@@ -50,7 +51,8 @@ package struct GeneratedFiles {
         ]
     }
 
-    /// Only the launcher knows the subordinate ids, so an empty file is given to the owner.
+    /// Returns the host ids of the file's owner. Determines them by changing the owner of an empty file, because only the
+    /// launcher knows the subordinate ids.
     private mutating func ids(of file: ComposeWorkload.ManagedFile) throws -> (user: UInt32, group: UInt32) {
         guard let owner = file.owner, owner != "0:0" else { return (geteuid(), getegid()) }
         if let known = owners[owner] { return known }

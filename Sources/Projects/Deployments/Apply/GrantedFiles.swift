@@ -1,4 +1,4 @@
-// The content of a service's secrets and configs as a part of its spec, so that a change of it starts the service again.
+// Adds a hash of a service's secrets and configs to its spec, so that changing their content restarts the service.
 
 import Applications
 import Glibc
@@ -44,7 +44,7 @@ package enum GrantedFiles {
         }
     }
 
-    /// Removes this host's copies of the secrets that these specs had, and that no other one has.
+    /// Removes this host's copies of the secrets that `specs` used and that no other spec uses.
     package static func removeSecrets(of specs: [WorkloadSpec], in paths: MeshPaths) {
         func places(_ spec: WorkloadSpec) -> [String] {
             (spec.typedWithoutPeers?.images ?? []).flatMap(\.volumes).compactMap { volume in
@@ -55,7 +55,7 @@ package enum GrantedFiles {
         }
         let former = Set(specs.flatMap(places))
         guard !former.isEmpty else { return }
-        // A directory of such a name is somebody's data, and stays.
+        // Use `unlink`, which leaves a directory of the same name alone, because that would be a user's data.
         for place in former.subtracting(StoredOrders.specs(in: paths).values.flatMap(places)) {
             unlink(place)
         }

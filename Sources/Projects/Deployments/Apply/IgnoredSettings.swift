@@ -1,5 +1,5 @@
-// Settings that are meant to protect something, and have no effect. `mesh plan` and `mesh apply` warn of each one, and the order
-// keeps it, so that `mesh check` fails until the file is mended.
+// Finds protective settings that have no effect. `mesh plan` and `mesh apply` warn about each, and the deployment order stores
+// it, so that `mesh check` fails until the file is fixed.
 
 import AgentLogic
 import Applications
@@ -11,12 +11,13 @@ import Volumes
 import Workloads
 
 package enum IgnoredSettings {
-    /// The limit for one workload.
+    /// The maximum number of ignored settings stored for one workload.
     package static let maximum = 16
 
-    /// The copies, backups and takeovers that miss some data of their workloads.
+    /// Returns the `copies`, `backup` and `takeover` settings that don't cover all of their workload's data.
     ///
-    /// - Parameter isInDomain: a service that runs on each host is backed up only on a lone one.
+    /// - Parameter isInDomain: whether the host is in a domain. A service that runs on every host is backed up only on a
+    ///   standalone host.
     package static func gaps(in workloads: [AppliedWorkload], isInDomain: Bool, _ paths: MeshPaths)
         -> [WorkloadName: [ConfigurationError]]
     {
@@ -26,7 +27,7 @@ package enum IgnoredSettings {
         }
         let members = workloads.map { workload in
             var spec = workload.spec
-            // On a lone host generated volumes tie services together, too.
+            // On a standalone host, generated volumes also group services together.
             spec.volumes = isInDomain ? workload.dataVolumes : workload.volumes
             spec.placement.home = ""
             return VolumeGroup.Member(spec: spec, isStopped: false, turn: 0)
@@ -83,7 +84,7 @@ package enum IgnoredSettings {
         ]
     }
 
-    /// For `mesh check`. Orders of earlier releases keep none, so the gaps are looked for again.
+    /// Returns the findings for `mesh check`. Recomputes the coverage gaps, because the orders of earlier releases don't store them.
     package static func findings(_ paths: MeshPaths) -> [Finding] {
         guard let runner = try? RunnerClient(paths) else { return [] }
         var found: [ConfigurationError: String] = [:]

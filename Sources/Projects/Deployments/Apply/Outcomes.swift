@@ -1,7 +1,7 @@
 import HostClient
 import HostSupport
 
-/// The results of an order to several instances of a workload.
+/// Collects the results of a command sent to several instances of a workload.
 package struct Outcomes {
     private let isJSON: Bool
     private var lines: [String] = []

@@ -1,4 +1,5 @@
-// Callers of a project's services that its file doesn't start: services of other projects in the same network, and `mesh run`.
+// Grants access to a project's services for callers that its file doesn't start: other projects' services in a shared network,
+// and `mesh run`.
 
 import Applications
 import HostClient
@@ -9,11 +10,11 @@ import Primitives
 import Workloads
 
 package struct SharedNetworks {
-    /// The workloads of the plan, with their links.
+    /// The plan's workloads, with the rules for cross-project connections added.
     private(set) var workloads: [ComposeWorkload]
-    /// Specs of other projects that are linked with some of them.
+    /// The specs of other projects' workloads that share a network with this project.
     package private(set) var others: [WorkloadSpec] = []
-    /// For `mesh plan`: the callers from other projects.
+    /// The table of callers from other projects, which `mesh plan` prints.
     package private(set) var report = ""
 
     init(_ plan: ComposePlan, in paths: MeshPaths) throws(CommandError) {
@@ -49,13 +50,14 @@ package struct SharedNetworks {
         if hasCallers { report = table.text }
     }
 
-    /// `mesh run` starts services of any profile. A service that accepts nobody would not even be found by its own runs.
+    /// Accepts calls from services with disabled profiles, which `mesh run` can start. A service with no callers accepts itself,
+    /// because its own `mesh run` instances couldn't find it otherwise.
     private static func admitRuns(
         to configuration: inout WorkloadConfiguration, _ networks: [NetworkMembership],
         _ dormant: [String: [WorkloadName]]
     ) {
         guard networks.contains(where: \.accepts) else { return }
-        // Room stays for the gateway and a port relay.
+        // Leave two entries free for the gateway and a port relay.
         for caller in networks.flatMap({ dormant[$0.network] ?? [] })
         where configuration.accepts.count + 2 < Limits.configurationListMaximum {
             configuration.acceptAllPorts(from: caller)

@@ -1,5 +1,5 @@
-// `volumes_from` for the volumes that an image declares. They are an instance's own, unless another service takes them: then
-// they get a name, as volumes do that the file declares without one.
+// Implements `volumes_from` for image-declared volumes. These are private to an instance unless another service inherits them.
+// They then get a name, like the anonymous volumes that the file declares.
 
 import Applications
 import HostClient
@@ -11,7 +11,7 @@ import Volumes
 import Workloads
 
 package enum SharedVolumes {
-    /// Adds them to both sides, as far as their images are here.
+    /// Adds the shared image-declared volumes to both the owning and the inheriting services, for the images that this host has.
     package static func complete(_ workloads: inout [AppliedWorkload], in paths: MeshPaths) {
         var declared: [WorkloadName: [ComposeWorkload.ImageVolume]] = [:]
         let store = ImageStore(paths: paths)
@@ -62,7 +62,7 @@ package enum SharedVolumes {
         return (volumes, shared)
     }
 
-    /// Gives the volumes that were an instance's own their names.
+    /// Converts existing per-instance volumes to the named volumes that are now shared.
     static func adopt(_ workloads: [AppliedWorkload], in paths: MeshPaths) throws(CommandError) {
         for volume in Set(workloads.flatMap { $0.compose?.imageVolumes ?? [] }) {
             try ImageVolumes.adopt(

@@ -1,4 +1,4 @@
-// buildah, for one build: in a directory of its own, and with docker's reading of short names.
+// Runs buildah for one build, in a private directory, and configured to resolve short image names as Docker does.
 
 import Glibc
 import HostSupport
@@ -12,7 +12,7 @@ struct Buildah {
     private let paths: MeshPaths
     private let directory: String
 
-    /// - Parameter local: registries of this host, which may speak http.
+    /// - Parameter local: the registries on this host, which may use plain HTTP.
     init(in paths: MeshPaths, local: Set<String>) throws(CommandError) {
         guard Buildah.isThere("buildah") else {
             throw CommandError(
@@ -22,7 +22,7 @@ struct Buildah {
         (self.paths, directory) = (
             paths, "\(paths.state)/builds/\(getpid())-\(MonotonicTime.awakeMilliseconds())"
         )
-        // A build that was interrupted has left its directory, which may hold a secret and a whole image.
+        // Remove the directories of interrupted builds, which may contain a secret and a whole image.
         for name in FileBytes.names(in: paths.state + "/builds") {
             guard let process = pid_t(name.prefix(while: \.isNumber)), kill(process, 0) < 0, errno == ESRCH
             else { continue }
@@ -32,7 +32,7 @@ struct Buildah {
         _ = try file("registries.conf", Buildah.registries(local))
     }
 
-    /// The host's own settings, with docker's defaults where they have none.
+    /// Returns the text of `registries.conf`: the host's own settings, plus Docker's defaults for anything that they don't set.
     private static func registries(_ local: Set<String>) -> String {
         let home = getenv("HOME").map { String(cString: $0) } ?? ""
         let named = getenv("CONTAINERS_REGISTRIES_CONF").map { [String(cString: $0)] } ?? []
@@ -42,7 +42,7 @@ struct Buildah {
         }.first
         var text = String(decoding: bytes ?? [], as: UTF8.self)
         let lines = text.lines.map { $0.drop(while: \.isWhitespace) }.filter { !$0.hasPrefix("#") }
-        // The file's first format can't be mixed with the second.
+        // Leave a file in the version 1 format unchanged, because it can't be mixed with version 2 settings.
         guard !lines.contains(where: { $0.hasPrefix("[registries.") }) else { return text }
         if !lines.contains(where: { $0.hasPrefix("unqualified-search-registries") }) {
             text = "unqualified-search-registries = [\"docker.io\"]\n" + text
@@ -53,14 +53,14 @@ struct Buildah {
         return text
     }
 
-    /// Whether its own store has an image of that name, such as one that podman has built.
+    /// Returns whether buildah's own store has an image of that name, such as an image that podman built.
     func has(_ name: String) throws(CommandError) -> Bool {
         Buildah.word(try run(["images", "--quiet", "--", name])) != nil
     }
 
     func end() { _ = try? removeTree(directory) }
 
-    /// - Returns: its path.
+    /// Writes `text` to a file in the build's directory, and returns the file's path.
     func file(_ name: String, _ text: String) throws(CommandError) -> String {
         try FileContent.write(Array(text.utf8), to: "\(directory)/\(name)")
         return "\(directory)/\(name)"
@@ -68,9 +68,9 @@ struct Buildah {
 
     /// Copies one of mesh's images into buildah's store.
     ///
-    /// - Returns: its id there.
+    /// - Returns: the image's id in that store.
     func take(_ image: StoredImage) throws(CommandError) -> String {
-        // buildah names the image after its path, which mustn't have capitals or colons.
+        // Import through a symbolic link, because buildah names the image after its path, which must not contain capitals or colons.
         let link = "mesh-base-\(image.hash.prefix(12))"
         symlink("\(paths.imageLayoutsDirectory)/\(image.hash)", "\(directory)/empty/\(link)")
         let pulled = try run(["pull", "--quiet", "oci:\(link)"])
@@ -85,7 +85,7 @@ struct Buildah {
     func build(_ context: String, _ options: [String], as name: ImageName) throws(CommandError) -> ToolRun {
         let former = try id(of: name)
         var words = ["build", "--layers", "--force-rm", "--format", "docker", "--tag", tag(name)] + options
-        // RUN lines need a runtime for containers otherwise.
+        // Use chroot isolation if no container runtime is installed, because `RUN` instructions would otherwise need one.
         if !["crun", "runc"].contains(where: Buildah.isThere) { words += ["--isolation", "chroot"] }
         let built = try run(words + ["--", context], isShown: isatty(STDERR_FILENO) == 1)
         if built.hasSucceeded, let former, try id(of: name) != former { _ = try run(["rmi", former]) }
@@ -103,7 +103,7 @@ struct Buildah {
         return ImageSource(reference: "dir:\(directory)/image", title: name.familiar)
     }
 
-    /// A tag unique to this state directory, since several may share one store.
+    /// Returns a tag that is unique to this state directory, because several state directories may share one buildah store.
     private func tag(_ name: ImageName) -> String {
         "localhost/mesh-build:" + SHA256.hash(Array("\(paths.state) \(name.full)".utf8)).prefix(8).hex
     }
@@ -117,7 +117,7 @@ struct Buildah {
             String.init)
     }
 
-    /// buildah looks for a Dockerfile in its caller's directory first.
+    /// Runs buildah in an empty directory, because it looks for a Dockerfile in its working directory first.
     private func run(_ words: [String], isShown: Bool = false) throws(CommandError) -> ToolRun {
         try ToolRun.run(
             ImageSource.toolPrefix + [

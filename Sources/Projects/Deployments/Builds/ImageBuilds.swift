@@ -1,10 +1,10 @@
-// The images that a compose project builds: by buildah, set up to read a Dockerfile as docker does.
+// Builds a compose project's images with buildah, configured to interpret a Dockerfile as Docker does.
 //
 // Theory of operation
 //
-//   buildah keeps each image under a name of mesh's, and with it the layers of its steps. So an unchanged context gives the same
-//   image again, and restarts nothing. Images are built and handed over in docker's format, which alone has a health check.
-//   A base image that mesh has is taken from there; one that the project builds is built first.
+//   buildah retains each image and its intermediate layers under a tag that mesh chooses. An unchanged context therefore yields
+//   the same image, and restarts nothing. Images are built and exported in Docker's format, the only one with health checks.
+//   A base image comes from mesh's store if it is there, and is built first if the project builds it.
 
 import Applications
 import Glibc
@@ -23,8 +23,8 @@ struct ImageBuilds {
     private let pulls: Bool
 
     /// - Parameters:
-    ///   - isFresh: images that are here are built, too.
-    ///   - pulls: base images are fetched again.
+    ///   - isFresh: whether to rebuild images that already exist.
+    ///   - pulls: whether to pull base images again.
     init(_ services: [ComposeWorkload], paths: MeshPaths, isFresh: Bool, pulls: Bool) {
         for service in services.reversed() where service.build != nil {
             if let name = try? ImageName(parsing: service.configuration.image.name) { open[name] = service }
@@ -37,7 +37,7 @@ struct ImageBuilds {
 
     func makes(_ name: ImageName) -> Bool { names.contains(name) }
 
-    /// Builds each image at most once.
+    /// Builds the image `name` if it is needed. Each image is built at most once.
     mutating func build(_ name: ImageName) throws(CommandError) {
         guard let service = open.removeValue(forKey: name),
             let order = service.build.map({ received?.build($0) ?? $0 }),
@@ -76,7 +76,8 @@ struct ImageBuilds {
                 } ?? "see buildah's output above, and \(path ?? "its Dockerfile")")
         }
         var image = try store.bring(try buildah.export(name), as: name)
-        // mesh keeps the check of a base image beside its OCI configuration, where buildah doesn't see it.
+        // Inherit the base image's health check here, because mesh stores it outside the OCI configuration, where buildah doesn't
+        // see it.
         if image.healthCheck == nil, let base = dockerfile?.healthSource(of: order.target),
             let check = bases[base]?.image?.healthCheck
         {
@@ -85,7 +86,7 @@ struct ImageBuilds {
         }
     }
 
-    /// Nil where the Dockerfile is inline, or in a repository.
+    /// Returns the Dockerfile's path, or nil if the Dockerfile is inline or in a remote repository.
     private static func dockerfilePath(_ order: ComposeBuild, _ location: String) throws(CommandError)
         -> String?
     {
@@ -121,7 +122,7 @@ struct ImageBuilds {
         for (word, text) in texts.sorted(by: { $0.key < $1.key }) {
             guard let name = try? ImageName(parsing: text) else { continue }
             try build(name)
-            // An image that replaces its base under the same name would be built on top of itself.
+            // Don't use the stored image as the base if it has the name being built, because the image would be built on top of itself.
             let isTaken = name != own && (makes(name) || !pulls && !order.pulls)
             if isTaken, !makes(name) { try refreshBase(name) }
             bases[word] = (name, isTaken ? store.image(name) : nil)
@@ -142,7 +143,7 @@ struct ImageBuilds {
             if let image = base.image {
                 contexts[word] = "container-image://" + (try buildah.take(image))
             } else if try !buildah.has(base.name.familiar) {
-                // By its whole name: the host's aliases lead some short ones to other registries than docker's.
+                // Use the fully qualified name, because the host's aliases map some short names to registries other than Docker's.
                 contexts[word] = "docker-image://" + base.name.reference
             } else if order.images[word] != nil {
                 contexts[word] = "docker-image://" + base.name.familiar
