@@ -1,28 +1,28 @@
-// A join token as people handle it: printed in groups, read aloud, typed in capitals, pasted with line breaks.
+// The text form of a join token, designed to be printed in groups, read aloud, typed in capitals or pasted with line breaks.
 //
-//   Crockford's 32 letters: no I, L, O and U. What is typed for them is taken for what they look like. Blanks,
-//   dashes of every kind and quotation marks don't count, and letters of full width are letters.
+// The alphabet is Crockford's base 32, which omits I, L, O and U. Those letters are read as the characters that they resemble.
+// Whitespace, all kinds of dashes and quotation marks are ignored, and full-width characters are accepted.
 //
-//   An invalid token is tried with every other letter in each place, and with each two neighbours
-//   exchanged. Where one of these makes it right, its group is the one to be looked at again.
+// If a token is invalid, every single-character substitution and every swap of adjacent characters is tried. If exactly one
+// position can be corrected in this way, the error names its group.
 
 import Primitives
 
 package enum InvitationTextError: Error, Equatable, Sendable {
     case empty
-    /// A character that no join token has.
+    /// The text contains a character that can't occur in a join token.
     case foreign(Character)
-    /// So many letters are missing at the end; nil: at least some.
+    /// The token is truncated. `missing` is the number of missing characters, or nil if that is unknown.
     case incomplete(missing: Int?)
     case tooLong(by: Int)
-    /// A wrong letter, or two swapped ones, in this group: counted from 1, and as it was typed.
+    /// This group has a wrong character or two swapped ones. `group` counts from 1, and `text` is the group as entered.
     case mistyped(group: Int, text: String)
     case wrong
     case laterVersion
 }
 
 extension JoinToken {
-    /// In groups of five letters, with dashes between them.
+    /// The token as text, in groups of five characters separated by dashes.
     package var text: String {
         let letters = Array(JoinTokenAlphabet.text(of: encoded))
         return stride(from: 0, to: letters.count, by: JoinTokenAlphabet.groupCount)
@@ -81,15 +81,15 @@ extension JoinToken {
     }
 }
 
-/// A checksum is linear: what a changed bit does to it doesn't depend on the others.
+/// Computes the effect of typos on a token's checksum. CRC is linear, so the effect of flipping a bit doesn't depend on the other bits.
 private enum InvitationChecksum {
-    /// The computed checksum XOR the stated one; zero if they are equal.
+    /// Returns the computed checksum XOR the one stored in the token, which is zero if they match.
     static func rest(of bytes: [UInt8]) -> UInt32 {
         guard bytes.count > 4 else { return 1 }
         return CRC32C.checksum(Array(bytes.dropLast(4))) ^ bytes.suffix(4).reduce(0) { $0 << 8 | UInt32($1) }
     }
 
-    /// The effect on `rest` of each change of one letter, indexed by the changed bits.
+    /// Returns how each possible change of the character at `index` affects `rest`, indexed by the flipped bits.
     static func effects(at index: Int, of count: Int) -> [UInt32] {
         var letters = [UInt8](repeating: 0, count: count)
         let nothing = rest(of: JoinTokenAlphabet.bytes(of: letters).bytes)
@@ -106,7 +106,7 @@ private enum InvitationChecksum {
 private enum JoinTokenAlphabet {
     static let alphabet = Array("0123456789abcdefghjkmnpqrstvwxyz")
     static let groupCount = 5
-    /// A token with host names may be longer, and its typing errors aren't looked for.
+    /// The maximum token length, in characters, that is searched for typos. A token with host names may be longer.
     static let searchedMaximum = 160
 
     static func text(of bytes: [UInt8]) -> String {
@@ -127,7 +127,7 @@ private enum JoinTokenAlphabet {
 
     static func count(ofBytes count: Int) -> Int { (count * 8 + 4) / 5 }
 
-    /// - Returns: also whether the last letter is needed, and has no bit that belongs to no byte.
+    /// Decodes 5-bit values into bytes. `isExact` is true if the last character is needed and its padding bits are zero.
     static func bytes(of values: [UInt8]) -> (bytes: [UInt8], isExact: Bool) {
         var bytes: [UInt8] = []
         var held = UInt32(0)
@@ -157,7 +157,7 @@ private enum JoinTokenAlphabet {
         guard character.unicodeScalars.count == 1, var scalar = character.unicodeScalars.first else {
             return nil
         }
-        // Full width, as keyboards of East Asia may write them.
+        // Convert full-width characters, which East Asian keyboards may produce, to ASCII.
         if (0xFF01...0xFF5E).contains(scalar.value), let plain = Unicode.Scalar(scalar.value - 0xFEE0) {
             scalar = plain
         }

@@ -2,7 +2,8 @@ import Identity
 import Primitives
 
 extension IssuerDomain {
-    /// Renews the issuer's certificate under the same key. Nil where only an offline root could.
+    /// Renews the issuer's certificate with the same key. Returns nil if this host has no active root key, such as when the root
+    /// is offline.
     package func renewed(
         at now: WallTime, for life: MonotonicTime.Duration = Limits.issuerLifetime, serial: UInt64
     ) throws(CertificateError) -> IssuerDomain? {

@@ -4,11 +4,11 @@ import Identity
 import Primitives
 
 package struct JoinRequest: Hashable, Sendable {
-    /// As `TrustRequest.signed` made it.
+    /// The signed trust request, as produced by `TrustRequest.signed`.
     package var request: [UInt8]
-    /// The joining host's clock: certificates would be of no use to one that is wrong.
+    /// The joining host's current time. It is checked because certificates are useless to a host with a wrong clock.
     package var time: WallTime
-    /// The expired certificate of a host that asks to be renewed; nil from a new host.
+    /// The expired certificate of a host that requests a renewal, or nil for a new host.
     package var former: [UInt8]?
 
     package init(request: [UInt8], time: WallTime, former: [UInt8]? = nil) {
@@ -34,9 +34,9 @@ package struct JoinRequest: Hashable, Sendable {
 }
 
 package enum JoinAnswer: Hashable, Sendable {
-    /// With the inviting host's name, and whether the joining host is to be a manager.
+    /// The host was admitted: its trust grant, the inviting host's name, and whether the new host is to become a manager.
     case admitted(TrustGrant, by: String, manages: Bool = false)
-    /// The problem and its remedy, separated by a semicolon.
+    /// The host was refused. The text gives the problem and its remedy, separated by a semicolon.
     case refused(String)
 
     package func encoded() -> [UInt8] {

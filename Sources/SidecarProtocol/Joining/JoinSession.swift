@@ -1,16 +1,16 @@
-// A host that joins, and the host that invited it: one handshake, one request, one answer.
+// The session between a joining host and the host that invited it: one handshake, one request and one response.
 //
 //   joining host                                inviting host's node
-//   preamble, psk e, tag         ─────────▶     pattern NNpsk0? an invitation of that place? its tag?
+//   preamble, psk e, tag         ─────────▶     pattern NNpsk0? known invitation ID? valid tag?
 //                                ◀─────────     e ee
 //   JoinRequest                  ─────────▶
 //                                ◀─────────     JoinAnswer
 //
-// The invitation's secret keys the tag and is the handshake's pre-shared key: a party without the join token gets no
-// answer and can give none. The ephemeral keys keep what was said from those who read the token later. After the first
-// flight everything has two bytes of length before it.
+// The tag's key and the handshake's pre-shared key are derived from the invitation's secret, so a party without the join token
+// can neither get a response nor forge one. The ephemeral keys protect the exchange from anyone who reads the token later. After
+// the first flight, every message has a 2-byte length prefix.
 //
-// The session does no I/O. Its owner hands it bytes as they come, and takes `takeOutput` to the wire.
+// The session does no I/O. Its owner passes in received bytes, and sends the result of `takeOutput`.
 
 import Identity
 import Primitives
@@ -26,19 +26,19 @@ package struct JoinSession {
     private let secret: InvitationSecret
     private let ephemeral: X25519KeyPair
     private var phase = Phase.awaitingFirstFlight
-    /// Buffered input: less than one unit.
+    /// The received bytes of an incomplete message.
     private var input: [UInt8] = []
     private var output: [UInt8] = []
 
-    /// The inviting host's side.
+    /// Creates the inviting host's side of the session.
     ///
-    /// - Parameter ephemeral: fresh, and for this session alone.
+    /// - Parameter ephemeral: a fresh key pair that is used for this session only.
     package init(answering secret: InvitationSecret, ephemeral: X25519KeyPair) {
         self.secret = secret
         self.ephemeral = ephemeral
     }
 
-    /// The joining side. The first flight waits in the output at once.
+    /// Creates the joining host's side of the session. The first handshake message is immediately available from `takeOutput`.
     package init(joiningBy secret: InvitationSecret, ephemeral: X25519KeyPair) throws(SessionError) {
         self.init(answering: secret, ephemeral: ephemeral)
         let versions = Preamble.versions
@@ -63,7 +63,7 @@ package struct JoinSession {
         return output
     }
 
-    /// - Returns: the messages that have come, opened.
+    /// Processes received bytes, and returns the complete messages, decrypted.
     package mutating func receive(_ bytes: [UInt8]) throws(SessionError) -> [[UInt8]] {
         input += bytes
         var messages: [[UInt8]] = []
@@ -88,7 +88,7 @@ package struct JoinSession {
         phase = .established(transport)
     }
 
-    // MARK: Units
+    // MARK: Framing
 
     private mutating func nextUnit() throws(SessionError) -> [UInt8]? {
         var (head, count) = (0, 0)
@@ -166,6 +166,6 @@ package struct JoinSession {
 }
 
 extension Limits {
-    /// A sealed request or answer: a grant with the longest bundle has room.
+    /// The maximum size of an encrypted join request or response, enough for a grant with the largest trust bundle.
     package static let joinMessageBytesMaximum = 16_384
 }

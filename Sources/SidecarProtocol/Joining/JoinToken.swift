@@ -1,14 +1,14 @@
-// The token that `mesh invite` prints and `mesh join` is given: where the inviting host is, which domain it is of, and
-// a secret that both ends know.
+// The token that `mesh invite` prints and `mesh join` accepts. It holds the inviting host's addresses, identifies its domain, and
+// contains a shared secret.
 //
-//   places     each a byte (in its upper half 1, or 2 for guests; then 8 where it is the last one, and its kind) and the
-//              place:  0 IPv4 · 1 IPv4, port · 2 IPv6 · 3 IPv6, port · 4 length, host name, port
-//   12 bytes   the beginning of the trust bundle's hash
+//   addresses  each a header byte (upper half: 1, or 2 for guests; plus 8 for the last address; plus its kind) and
+//              the address:  0 IPv4 · 1 IPv4, port · 2 IPv6 · 3 IPv6, port · 4 length, host name, port
+//   12 bytes   a prefix of the trust bundle's hash
 //   16 bytes   the secret
-//    4 bytes   CRC-32C of all before
+//    4 bytes   CRC-32C of all preceding bytes
 //
-// The secret opens the way in, once. The hash is for the joining host: even somebody else who has read the token can't
-// hand it a domain of their own.
+// The secret grants admission. The hash protects the joining host: even someone else who has read the token can't make it join a
+// different domain.
 
 import Identity
 import Primitives
@@ -20,13 +20,15 @@ package struct JoinToken: Hashable, Sendable {
         case name(String, port: UInt16)
     }
 
-    /// Where the inviting host's node listens, the best first.
+    /// The addresses at which the inviting host's node listens, in order of preference.
     package let addresses: [Address]
     private let bundle: [UInt8]
     package let secret: InvitationSecret
     package let isForGuests: Bool
 
-    /// - Parameter addresses: one at least; those past `Limits.invitationEndpointsMaximum` are left out.
+    /// Creates a token.
+    ///
+    /// - Parameter addresses: at least one address. Those beyond `Limits.invitationEndpointsMaximum` are dropped.
     package init(
         addresses: [Address], bundle: TrustBundle, secret: InvitationSecret, isForGuests: Bool = false
     ) {
@@ -36,7 +38,7 @@ package struct JoinToken: Hashable, Sendable {
         self.secret = secret
     }
 
-    /// Whether this is the bundle that the token was made with.
+    /// Returns whether the token was created with this trust bundle.
     package func names(_ bundle: TrustBundle) -> Bool {
         isEqualInConstantTime(self.bundle, JoinToken.beginning(of: bundle))
     }
@@ -47,7 +49,7 @@ package struct JoinToken: Hashable, Sendable {
 
     private static let bundleBytes = 12
 
-    // MARK: Bytes
+    // MARK: Encoding
 
     package var encoded: [UInt8] {
         var bytes: [UInt8] = []
@@ -63,7 +65,7 @@ package struct JoinToken: Hashable, Sendable {
     }
 
     private static let hostVersion: UInt8 = 0x10
-    /// Earlier releases refuse this version, since they would join as hosts.
+    /// The format version of guest tokens. Earlier releases reject it, because they would otherwise join as hosts.
     private static let guestVersion: UInt8 = 0x20
 
     private enum Mark {
@@ -93,7 +95,7 @@ package struct JoinToken: Hashable, Sendable {
         guard self.addresses.count == addresses.count else { throw .malformed }
     }
 
-    /// Read before the checksum, since the token's length depends on the addresses. An invalid address is nil.
+    /// Parses the addresses, with nil for an invalid one. This precedes the checksum test, because the token's length depends on them.
     private static func addresses(_ bytes: [UInt8]) throws(Refusal) -> (places: [Address?], end: Int) {
         var addresses: [Address?] = []
         var start = 0
@@ -115,7 +117,7 @@ package struct JoinToken: Hashable, Sendable {
 }
 
 extension JoinToken.Address {
-    /// Where a node listens unless it is told otherwise; a token leaves it out.
+    /// The default port of a node, which a token omits.
     package static let usualPort: UInt16 = 7400
 
     package var port: UInt16 {
@@ -136,7 +138,7 @@ extension JoinToken.Address {
         }
     }
 
-    /// The length of an address of this kind, without its first byte; nil for a kind that isn't known.
+    /// Returns the encoded length of an address of this kind, excluding its header byte, or nil for an unknown kind.
     fileprivate static func byteCount(
         _ kind: UInt8, _ rest: ArraySlice<UInt8>
     ) throws(JoinToken.Refusal) -> Int? {
@@ -164,7 +166,7 @@ extension JoinToken.Address {
 }
 
 extension JoinToken.Address {
-    /// The kind's byte, followed by the address as a token has it.
+    /// The address as CBOR: its kind byte, followed by the same encoding as in a token.
     var item: CBOR { .bytes([encoded.kind] + encoded.1) }
 
     init?(_ item: CBOR) {
@@ -176,7 +178,7 @@ extension JoinToken.Address {
 }
 
 extension JoinToken.Address: CustomStringConvertible {
-    /// As `seeds` of a node's config file have it.
+    /// The address in the format of `seeds` in a node's config file.
     package var description: String {
         switch self {
         case .endpoint(let endpoint): "\(endpoint)"

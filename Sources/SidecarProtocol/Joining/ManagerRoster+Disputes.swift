@@ -1,8 +1,8 @@
 import Identity
 
 extension ManagerRoster {
-    /// Whether a peer's statements remove a manager that is one here. That peer is then in the other one of two domains,
-    /// whose managers have removed each other.
+    /// Returns whether a peer's statements remove a manager that is active here. If so, the domain has split in two, with
+    /// managers that have removed each other, and the peer is in the other half.
     package func isDisputed(by offered: [[UInt8]]) -> Bool {
         offered.compactMap { try? ManagerStatement(canonical: $0) }.contains {
             $0.kind == .removal && isActive($0.subject)

@@ -1,28 +1,28 @@
 import Workloads
 
 extension MeshPaths {
-    /// The root of a host that joined, by which it is a manager or may become one.
+    /// The file with the root key of a host that has joined, with which it is or may become a manager.
     package var managerKeyFile: String { trustDirectory + "/manager.key" }
-    /// The hosts that this one's root has let in. It goes where the issuer's directory goes.
+    /// The file that lists the hosts admitted by this host's root. It is stored in the issuer's directory, and so moves with it.
     package var hostsFile: String { issuerDirectory + "/hosts" }
-    /// The issuer's invitations: which hosts may join, and which have.
+    /// The file with the issuer's invitations, and the hosts that have used them.
     package var invitationsFile: String { issuerDirectory + "/invitations" }
-    /// The secrets of open invitations, as the node needs them.
+    /// The file with the secrets of open invitations, which the node needs.
     package var invitationSecretsFile: String { tombstonesDirectory + "/invitations" }
-    /// The guest tokens that this manager has created, without their secrets.
+    /// The file with the guest tokens that this manager has created, without their secrets.
     package var guestRegisterFile: String { issuerDirectory + "/guest-tokens" }
-    /// The secrets of those tokens, as the node needs them.
+    /// The file with the secrets of this manager's guest tokens, which the node needs.
     package var guestSecretsFile: String { tombstonesDirectory + "/guest-secrets" }
-    /// The guest tokens of all managers, with their verifiers.
+    /// The file with the guest tokens of all managers, including their public keys (verifiers).
     package var sharedGuestTokensFile: String { tombstonesDirectory + "/guest-tokens" }
-    /// On a guest, the node's configuration in canonical form.
+    /// The file in which a guest stores its node's configuration, in canonical form.
     package var guestNodeFile: String { issuerDirectory + "/guest-node" }
-    /// The hosts that this one's node has seen.
+    /// The file that lists the hosts that this host's node has seen.
     package var knownHostsFile: String { tombstonesDirectory + "/hosts" }
-    /// Nodes of the DHT that have answered this one.
+    /// The file that lists the DHT nodes that have responded to this host.
     package var tableNodesFile: String { tombstonesDirectory + "/hash-table" }
-    /// This host's zone by its labels.
+    /// The file with this host's zone, as determined by its labels.
     package var zoneFile: String { tombstonesDirectory + "/zone" }
-    /// Where sidecars wait for connections that came to the node's port.
+    /// The Unix socket through which sidecars receive connections that arrived at the node's port.
     package var callsSocket: String { nodeDirectory + "/calls.sock" }
 }

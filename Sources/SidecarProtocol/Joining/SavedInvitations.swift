@@ -3,13 +3,15 @@
 import Identity
 import Primitives
 
-/// When an invitation expires: by the monotonic clock or, after a reboot, by the wall clock.
+/// The expiry time of an invitation, measured on the monotonic clock or, after a reboot, on the wall clock.
 package struct InvitationEnd: Hashable, Sendable {
     private let boot: String
     private let monotonic: MonotonicTime
     private let wall: WallTime
 
-    /// - Parameter boot: the kernel's id of the boot in which `time` was measured.
+    /// Creates an expiry from a monotonic time.
+    ///
+    /// - Parameter boot: the kernel's ID of the boot in which `time` was measured.
     package init(_ time: MonotonicTime, in boot: String, at now: Now) {
         self.boot = boot
         monotonic = time
@@ -17,7 +19,8 @@ package struct InvitationEnd: Hashable, Sendable {
             time > now.monotonic ? now.wall + (time - now.monotonic) : now.wall - (now.monotonic - time)
     }
 
-    /// The end on this boot's clock. An impossibly distant end counts as expired: the wall clock was set back.
+    /// Returns the expiry on the current boot's monotonic clock. After a reboot, an expiry further away than an invitation's
+    /// lifetime counts as expired, because the wall clock must have been set back.
     package func time(in boot: String, at now: Now) -> MonotonicTime {
         if !boot.isEmpty, boot == self.boot { return min(monotonic, now.monotonic + Limits.invitationLife) }
         let left = wall.milliseconds - now.wall.milliseconds

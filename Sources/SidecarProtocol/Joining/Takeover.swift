@@ -1,4 +1,4 @@
-// When a host accepts that another one takes a domain over whose managers are lost.
+// Decides when a host accepts that another host takes over a domain whose managers are all lost.
 
 import Identity
 import Primitives
@@ -9,10 +9,12 @@ package struct Takeover: Sendable {
     private let now: WallTime
     private let silence: MonotonicTime.Duration
 
+    /// Creates a takeover check.
+    ///
     /// - Parameters:
-    ///   - hosts: as this host's node knows them.
-    ///   - revoked: key ids that the policy in force revokes.
-    ///   - silence: for how long no manager may have answered.
+    ///   - hosts: the hosts known to this host's node.
+    ///   - revoked: the key IDs that the current policy revokes.
+    ///   - silence: how long all managers must have been unreachable.
     package init(hosts: [KnownHost], revoked: Set<[UInt8]>, silence: MonotonicTime.Duration, at now: WallTime)
     {
         self.hosts = hosts
@@ -21,7 +23,7 @@ package struct Takeover: Sendable {
         self.now = now
     }
 
-    /// The managers that haven't been silent for long enough, each with the time that is left.
+    /// Returns the managers that haven't been unreachable for long enough, each with the remaining time.
     package func waits(for roster: ManagerRoster) -> [(host: KnownHost, left: MonotonicTime.Duration)] {
         roster.managers.compactMap { manager in
             guard !revoked.contains(manager.hostKeyID),
@@ -32,7 +34,8 @@ package struct Takeover: Sendable {
         }
     }
 
-    /// Without a person's confirmation: a manager has named the host beforehand, and all managers are silent.
+    /// Returns whether a takeover is accepted without manual confirmation: a manager must have named the host as a standby, and
+    /// all managers must have been unreachable for long enough.
     package func accepts(_ statement: ManagerStatement, in roster: ManagerRoster) -> Bool {
         guard let standby = roster.standbys.first(where: { $0.subject == statement.subject }) else {
             return false
@@ -43,18 +46,18 @@ package struct Takeover: Sendable {
 }
 
 extension Limits {
-    /// The host that takes over waits for so long. The others accept it after half of that, since they may have heard
-    /// the manager later.
+    /// How long the managers must be unreachable before a host takes over. Other hosts accept the takeover after half this time,
+    /// because they may have heard from a manager more recently.
     package static let takeoverSilence = MonotonicTime.Duration.seconds(600)
 }
 
 extension Takeover {
-    /// The environment variable by which tests shorten the silence.
+    /// The environment variable with which tests shorten the wait before a takeover.
     package static let variable = "MESH_TAKEOVER_SECONDS"
 }
 
 extension MonotonicTime.Duration {
-    /// This duration, unless the text is a smaller number of seconds.
+    /// Returns the number of seconds in `text` if it is positive and shorter than this duration, and otherwise this duration.
     package func shortened(toSeconds text: String?) -> MonotonicTime.Duration {
         guard let seconds = text.flatMap({ UInt64($0) }), seconds > 0, seconds < milliseconds / 1000 else {
             return self

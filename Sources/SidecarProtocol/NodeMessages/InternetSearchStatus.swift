@@ -1,5 +1,5 @@
-// How the search for other hosts on the internet goes, as `mesh node status` and `mesh check` tell it; and under which
-// key of the DHT the hosts of a domain leave their addresses.
+// The status of the search for other hosts on the internet, as shown by `mesh node status` and `mesh check`, and the DHT keys
+// under which a domain's hosts publish their addresses.
 
 import Identity
 import Primitives
@@ -8,15 +8,15 @@ import Workloads
 package struct InternetSearchStatus: Hashable, Sendable {
     /// Why this host can't search; empty if it can.
     package var problem = ""
-    /// Searches that have ended.
+    /// The number of completed searches.
     package var searches: UInt64 = 0
-    /// Nodes of the DHT that have answered the last search.
+    /// The number of DHT nodes that responded during the last search.
     package var answered: UInt64 = 0
-    /// Nodes that keep this host's address since.
+    /// The number of DHT nodes that have stored this host's address since the last search.
     package var kept: UInt64 = 0
-    /// Addresses that were found and aren't forgotten yet; anybody may have left them.
+    /// The number of addresses found that are still remembered. Anyone could have published them.
     package var found: UInt64 = 0
-    /// Found addresses at which a host of the domain is connected.
+    /// The number of found addresses at which a host of the domain is connected.
     package var met: UInt64 = 0
 
     package init() {}
@@ -29,7 +29,7 @@ package struct InternetSearchStatus: Hashable, Sendable {
         .array([.text(problem)] + InternetSearchStatus.numbers.map { .unsigned(self[keyPath: $0]) })
     }
 
-    /// Nil for what only later versions write.
+    /// Decodes a status, or returns nil if the format is unknown, as it may be from a later version.
     init?(_ item: CBOR) {
         guard let items = item.asArray, items.count > InternetSearchStatus.numbers.count,
             let problem = items[0].asText
@@ -43,17 +43,17 @@ package struct InternetSearchStatus: Hashable, Sendable {
 }
 
 extension DiscoveryKey {
-    /// The 20 bytes under which the hosts of this domain find each other on a day: an outsider can neither guess them,
-    /// nor tell that those of two days belong together.
+    /// Returns the 20-byte DHT key under which this domain's hosts find each other on a given day. An outsider can neither guess
+    /// it nor link the keys of two days.
     ///
-    /// - Parameter day: counted from 1970, in UTC.
+    /// - Parameter day: the number of days since 1970, in UTC.
     package func meetingPlace(on day: Int64) -> [UInt8] {
         let number = (0..<8).map { UInt8(truncatingIfNeeded: day >> (56 - 8 * $0)) }
         return Array(
             BLAKE2b.hash(Array("mesh/1 meeting place of a day".utf8) + number, key: bytes).prefix(20))
     }
 
-    /// Today's key, and that of the nearer adjacent day, since clocks may be wrong.
+    /// Returns today's DHT key and that of the nearer adjacent day, because clocks may be wrong.
     package func meetingPlaces(at now: WallTime) -> (today: [UInt8], other: [UInt8]) {
         let halves = now.seconds / (12 * 60 * 60)
         let day = halves / 2

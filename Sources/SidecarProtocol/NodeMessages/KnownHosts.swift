@@ -1,4 +1,5 @@
-// The hosts of the domain that this one has seen: for people, and to be found again when seeds have moved or ended.
+// The hosts of the domain that this host has seen. The list is shown to users, and used to reconnect when the seeds have moved or
+// stopped.
 
 import Identity
 import Primitives
@@ -9,9 +10,9 @@ package struct KnownHosts: Sendable {
 
     package init(domain: TrustDomainID) { self.domain = domain }
 
-    /// A host is here, or has said where it is.
+    /// Records that a host is connected or has announced its addresses.
     ///
-    /// - Returns: whether anything but the time is an update.
+    /// - Returns: whether anything other than the last-seen time has changed.
     package mutating func saw(_ seen: KnownHost) -> Bool {
         guard var known = hosts[seen.name], known.issuerKeyID == seen.issuerKeyID else {
             if hosts.count >= Limits.registeredHostsMaximum { forgetOldest() }
@@ -21,7 +22,7 @@ package struct KnownHosts: Sendable {
         known.lastSeen = max(known.lastSeen, seen.lastSeen)
         let before = known
         if !seen.endpoints.isEmpty { known.endpoints = seen.endpoints }
-        // A report that has a version is complete.
+        // Only a report that includes a version is complete enough to replace the key IDs.
         if !seen.version.isEmpty {
             known.version = seen.version
             known.keyIDs = seen.keyIDs
@@ -44,7 +45,7 @@ package struct KnownHosts: Sendable {
         hosts[name]?.clockAhead = ahead.magnitude < 2_000 ? 0 : (ahead &+ ahead.signum() * 500) / 1_000
     }
 
-    /// - Returns: whether there were such hosts.
+    /// Removes the hosts whose issuers have these key IDs. Returns whether any was removed.
     package mutating func forget(issuers keyIDs: Set<[UInt8]>) -> Bool {
         let count = hosts.count
         hosts = hosts.filter { !keyIDs.contains($0.value.issuerKeyID) }
@@ -60,7 +61,7 @@ package struct KnownHosts: Sendable {
 // MARK: - Encoding
 
 extension KnownHosts {
-    /// For the next node: `[1, domain id, [host…]]`.
+    /// Returns the encoding that is saved for the next node process: `[1, domain id, [host…]]`.
     package func encoded() -> [UInt8] {
         CBOR.array([
             .unsigned(1), .bytes(domain.bytes),
@@ -122,7 +123,7 @@ extension KnownHost {
         names = patterns.compactMap { try? IdentityPattern(parsing: $0, namespace: "", trustDomain: nil) }
     }
 
-    /// As the announcement's extension has them.
+    /// Splits the value of an announcement's extension into at most four 16-byte key IDs. Returns none if the length is invalid.
     package static func keyIDs(_ bytes: [UInt8]) -> [[UInt8]] {
         guard bytes.count % 16 == 0, bytes.count <= 64 else { return [] }
         return stride(from: 0, to: bytes.count, by: 16).map { Array(bytes[$0..<($0 + 16)]) }

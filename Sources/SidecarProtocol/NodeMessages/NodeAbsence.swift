@@ -1,20 +1,20 @@
 import Identity
 import Primitives
 
-/// When a sidecar that finds no node has its launcher start one.
+/// Decides when a sidecar that finds no running node asks its launcher to start one.
 ///
-/// The first of a host's sidecars does it for all: each waits for a time that is its own, and by then most find
-/// the node that another has had started.
+/// Only one of a host's sidecars needs to do so. Each waits for a random time, by which most find that another sidecar has
+/// already had the node started.
 package struct NodeAbsence: Hashable, Sendable {
     private var requestCount: UInt64 = 0
 
     package init() {}
 
-    /// How long to wait, from the loss or from the last request.
+    /// Returns the delay before the next request to start a node, measured from the loss of the node or from the last request.
     ///
     /// - Parameters:
-    ///   - isLaunching: whether a program waits to begin. It isn't kept waiting for the sake of others.
-    ///   - chance: any number.
+    ///   - isLaunching: whether a program is waiting to start, in which case it isn't delayed for the sake of other sidecars.
+    ///   - chance: a random number.
     package mutating func pause(isLaunching: Bool, chance: UInt64) -> MonotonicTime.Duration {
         let doublings = min(requestCount, 10)
         requestCount += 1

@@ -1,81 +1,81 @@
-// Messages between sidecars (or the operator's command) and mesh-node, over the node's unix socket: canonical CBOR,
-// each message behind a length of 4 bytes, big-endian.
+// Messages between mesh-node and its clients (sidecars and the `mesh` command), over the node's Unix socket. Each is canonical
+// CBOR with a 4-byte big-endian length prefix.
 //
-// A message is an array of its kind and its fields. A reader takes the fields that it knows and leaves
-// those that a later version put behind them; a kind that it doesn't know is `unknown`, to be skipped.
+// A message is an array of its kind and its fields. A reader ignores trailing fields that a later version has added, and decodes
+// an unrecognized kind as `unknown`, which is skipped.
 
 import Identity
 import Overlay
 import Primitives
 import Workloads
 
-/// From a sidecar, or from `mesh`, to the node.
+/// A message to the node from a sidecar or the `mesh` command.
 package enum ClientMessage: Hashable, Sendable {
-    /// The first message of a sidecar.
+    /// Registers a sidecar. This is its first message.
     case register(NodeRegistration)
-    /// The same again, with the next sequence.
+    /// Renews a sidecar's registration, with the next sequence number.
     case renew(NodeRegistration)
     case subscribe(TopicID)
     case unsubscribe(TopicID)
-    /// `Certificate.hash` of a leaf.
+    /// Requests the certificate chain of the leaf with this `Certificate.hash`.
     case certificateRequest(hash: [UInt8])
-    /// The instance ends now: publish this tombstone.
+    /// Publishes this tombstone, because the instance is exiting.
     case withdraw(tombstone: [UInt8])
-    /// `mesh node stop`.
+    /// Stops the node, for `mesh node stop`.
     case stop
     case status
-    /// `mesh node reload`: take the config file over. Answered by `status`, or `refused`.
+    /// Reloads the config file, for `mesh node reload`. The reply is `status` or `refused`.
     case reload
-    /// About the signed policy: its head, a request for it, a part of it, a beacon.
+    /// A message about the signed policy: its head, a request for it, a part of it, or a beacon.
     case policy(PolicyMessage)
-    /// `mesh invite`: a host that knows the secret may ask to join, for a while. Answered by `status`, or `refused`.
+    /// Lets hosts that know the secret request to join for the given duration, for `mesh invite`. The reply is `status` or `refused`.
     case invite(InvitationSecret, for: MonotonicTime.Duration)
-    /// `mesh hosts`.
+    /// Requests the list of known hosts, for `mesh hosts`.
     case hosts
-    /// A callee that can't be connected to is asked to call back.
+    /// Forwards a callback request to a callee that can't be connected to directly.
     case call(CallRoute)
-    /// From the runner: this host's zone by its labels; nil where they name none.
+    /// From the runner: the zone named by this host's labels, or nil if they name none.
     case zone(Zone?)
-    /// `mesh invite --guests`. Answered like `invite`.
+    /// Registers a guest token's secret, for `mesh invite --guests`. The reply is `status` or `refused`.
     case inviteGuests(InvitationSecret, addresses: [JoinToken.Address] = [])
     /// `mesh hosts --guests`: asks for the guests whose key IDs follow this one.
     case guests(after: [UInt8])
     case unknown(kind: UInt64)
 }
 
-/// From the node to a client.
+/// A message from the node to a client or to another node.
 package enum NodeMessage: Hashable, Sendable {
-    /// The announcement's own bytes; its certificate is asked for by hash. Between nodes also for how long others have
-    /// held it, which is subtracted from its time to live.
+    /// An announcement's original bytes. Its certificate is requested separately by hash. Between nodes, `age` is how long other
+    /// nodes have held it, and is subtracted from its time to live.
     case announcement([UInt8], age: MonotonicTime.Duration = .seconds(0))
-    /// The chain that was asked for.
+    /// The certificate chain that was requested by hash.
     case certificate(leaf: [UInt8], issuer: [UInt8])
     case tombstone([UInt8])
-    /// The last message was not accepted; why.
+    /// The last message was rejected, for the given reason.
     case refused(String)
     case status(NodeStatus)
-    /// The same as a client's.
+    /// A message about the signed policy, as in `ClientMessage.policy`.
     case policy(PolicyMessage)
     case hosts([KnownHost])
-    /// To sidecars: others reach them through this node, at these addresses, and through these relays; empty: no
-    /// longer. And in which zone they are.
+    /// To sidecars: the node's endpoints and the relays through which other hosts reach them, and the host's zone. Empty lists
+    /// withdraw the earlier ones.
     case reachable([Endpoint], relays: [Endpoint] = [], zone: Zone? = nil)
     case reach(ReachMessage)
-    /// Between nodes: "can you connect to this port of mine, at the address that I come from?", and the answer.
+    /// Between nodes: asks the receiver to test whether it can connect to this port at the sender's source address.
     case probe(port: UInt16)
-    /// The answer may say where the asking host is seen.
+    /// The result of a `probe`. `seenAt` may give the endpoint at which the requesting host is seen.
     case probed(port: UInt16, isReached: Bool, seenAt: Endpoint? = nil)
-    /// Between nodes: a `TrustRequest` of an issuer that the root has signed before, and its next certificate.
+    /// Between nodes: a `TrustRequest` from an issuer that the root has signed before. `renewed` returns its next certificate.
     case renewal(request: [UInt8])
     case renewed(certificate: [UInt8])
-    /// Between nodes: updates are offered by id, requested, and compared.
+    /// Between nodes: a gossip message that offers updates by ID, requests them, or compares them.
     case overlay(OverlayMessage)
-    /// Between nodes: a `ManagerStatement`.
+    /// Between nodes: an encoded `ManagerStatement`.
     case manager(statement: [UInt8])
-    /// This node's trust bundle has got this number. A sidecar with an older one renews its certificate. A neighbour
-    /// tells again what this node may have refused.
+    /// The sequence number of this node's trust bundle. A sidecar with an older bundle renews its certificate, and a neighboring
+    /// node resends what this node may have refused.
     case trust(sequence: UInt64)
-    /// Between nodes: the sender's time, so that clocks that differ can be named.
+    /// Between nodes: the sender's wall-clock time, so that clock skew can be reported.
     case clock(WallTime)
     case guest(GuestMessage)
     case unknown(kind: UInt64)
@@ -83,11 +83,11 @@ package enum NodeMessage: Hashable, Sendable {
 
 /// The certificates, announcements and tombstone that a sidecar registers with its node.
 package struct NodeRegistration: Hashable, Sendable {
-    /// Empty for an instance that doesn't serve.
+    /// The instance's signed announcements. Empty for an instance that serves nothing.
     package var announcements: [[UInt8]]
     package var leaf: [UInt8]
     package var issuer: [UInt8]
-    /// Published when the sidecar's process ends.
+    /// The tombstone that the node publishes when the sidecar's process exits.
     package var tombstone: [UInt8]
     package var instanceDirectory: String
     package var launcherProcessID: Int32
@@ -112,21 +112,21 @@ package struct NodeStatus: Hashable, Sendable {
     package var announcements: UInt64
     package var tombstones: UInt64
     package var certificates: UInt64
-    /// Nodes of other hosts that are connected.
+    /// The number of connected nodes on other hosts.
     package var neighbours: UInt64
-    /// Why the node's own config file isn't in force; empty where it is, or where there is none.
+    /// The reason why the node's config file isn't in effect. Empty if it is in effect or there is none.
     package var configurationProblem: String
-    /// Whether other hosts could connect to this one, when they tried last; nil before one has.
+    /// Whether other hosts could connect to this one at their last attempt. Nil until one has tried.
     package var isReachable: Bool?
-    /// The relays through which others reach this host's workloads, where they can't connect to it.
+    /// The relays through which other hosts reach this host's workloads if they can't connect directly.
     package var relays: [Endpoint] = []
-    /// Connections between other hosts that go through this one.
+    /// The number of connections between other hosts that this node relays.
     package var relayed: UInt64 = 0
-    /// Where others see this host, if not at an address of its own: it is behind a router.
+    /// The endpoint at which other hosts see this one, if it is behind NAT; otherwise nil.
     package var seenAt: Endpoint?
-    /// Nil where this node doesn't look for others on the internet.
+    /// The status of the search for other hosts on the internet, or nil if this node doesn't search.
     package var internet: InternetSearchStatus?
-    /// Hosts that are there, as others say, and that don't reach this one, nor it them.
+    /// The hosts that other nodes report as running, but that can't connect to this host in either direction.
     package var unlinked: [String] = []
 
     package init(
@@ -147,7 +147,7 @@ package struct NodeStatus: Hashable, Sendable {
 }
 
 extension NodeStatus {
-    /// Empty if nothing is known.
+    /// The optional reachability fields of the encoded status. Empty if none of them is set.
     fileprivate var reach: [CBOR] {
         guard
             isReachable != nil || !relays.isEmpty || relayed > 0 || seenAt != nil || internet != nil

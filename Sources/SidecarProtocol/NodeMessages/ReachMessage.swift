@@ -1,36 +1,37 @@
-// Messages of nodes and sidecars for reaching callees behind routers: requests to call back, and connections that wait
-// at a relay. They are the topics' messages of kind 38 and up; nodes that don't know them skip them.
+// Messages of nodes and sidecars for reaching callees behind NAT: callback requests, and connections that wait at a relay. They
+// are the node messages of kinds 38 to 44, which older nodes skip.
 
 import Identity
 import Primitives
 
 package enum ReachMessage: Hashable, Sendable {
-    /// A request on its way to a callee.
+    /// A callback request that is being forwarded to its callee.
     case request(CallRoute)
-    /// To the callee: a request, and where the host is whose issuer signed for the caller.
+    /// To the callee: a callback request, with the issuer key ID and the endpoints of the caller's host.
     case requested(sealed: [UInt8], issuerKeyID: [UInt8], endpoints: [Endpoint])
-    /// Between nodes: "take calls for these, and let me know of each"; in the place of all before, or besides them.
+    /// Between nodes: asks the receiver to accept connections for these callees and report each one. The list replaces all
+    /// earlier ones if `isAll` is true, and otherwise adds to them.
     case relayMe([RelayedCallee], isAll: Bool)
-    /// The answer to `relayMe`.
+    /// The reply to `relayMe`: whether the node is willing to relay.
     case relays(Bool)
-    /// Between nodes: a call to this instance waits here.
+    /// Between nodes: a connection to this instance is waiting at the sender, which acts as its relay.
     case waits(CallNumber, for: InstanceID)
-    /// To the callee: a call waits for it at a relay.
+    /// To the callee: an inbound connection is waiting at a relay with these endpoints.
     case fetch(CallNumber, at: [Endpoint])
-    /// To a caller: hosts that this one reaches and that pass calls on, in the place of all before; and whether others
-    /// connect to this one, though it may name relays.
+    /// To a caller: the complete list of reachable hosts that relay connections, and whether this host accepts inbound
+    /// connections even if it also announces relays.
     case detours([Endpoint], isOpen: Bool)
 }
 
-/// A request to call back, as the forwarding nodes see it.
+/// A callback request as the forwarding nodes see it: the routing fields and the encrypted request.
 package struct CallRoute: Hashable, Sendable {
     package var number: CallNumber
     package var callee: InstanceID
-    /// Key id of the caller's issuer: by it the callee's node knows the caller's host.
+    /// The key ID of the caller's issuer, by which the callee's node identifies the caller's host.
     package var issuerKeyID: [UInt8]
-    /// `CallRequest.sealed`.
+    /// The encrypted request, as produced by `CallRequest.sealed`.
     package var sealed: [UInt8]
-    /// How many nodes may still pass it on.
+    /// The number of further nodes that may forward the request.
     package var hops: UInt64
 
     package init(
@@ -45,7 +46,7 @@ package struct CallRoute: Hashable, Sendable {
     }
 }
 
-/// The values by which a relay recognizes first flights to a callee on another host.
+/// The values by which a relay recognizes the first handshake message of a connection to a callee on another host.
 package struct RelayedCallee: Hashable, Sendable {
     package var topic: TopicID
     package var tagKey: [UInt8]
@@ -136,10 +137,10 @@ extension RelayedCallee {
 }
 
 extension Limits {
-    /// Hosts through which a sidecar may call those that its own host doesn't reach.
+    /// The maximum number of hosts offered to a sidecar as relays to hosts that it can't reach directly.
     package static let detoursMaximum = 20
-    /// Nodes that pass a request to call back on.
+    /// The maximum number of nodes that forward a callback request.
     package static let callHopsMaximum: UInt64 = 4
-    /// Each has 70 bytes, and a record between nodes 4,096.
+    /// The maximum number of callees in one `relayMe` message. Each takes 70 bytes, and a record between nodes holds 4,096.
     package static let relayedCalleesInMessage = 48
 }

@@ -1,9 +1,8 @@
-// The records that a node leaves on the disk: the ends of instances that were announced, for as long as somebody may
-// still believe that they live.
+// The records that a node saves about announced instances that have exited, for as long as another host may still consider them alive.
 //
-//   A record is an array behind its length of 4 bytes, big-endian, and is added when an instance ends. Version
-//   0.1.0 wrote one array of all, with its version before them; it is still read. The first byte tells them
-//   apart: an array's is at least 0x80, and no record is so long.
+// Each record is a CBOR array with a 4-byte big-endian length prefix, and is appended when an instance exits. Release 0.1.0 wrote
+// a single array with a version number and all records, which can still be read. The first byte distinguishes the formats: an
+// array starts with at least 0x80, and no record's length does.
 
 import Identity
 import Primitives
@@ -40,7 +39,7 @@ extension SavedMemory {
         return (0..<4).map { UInt8(truncatingIfNeeded: body.count >> (24 - 8 * $0)) } + body
     }
 
-    /// - Returns: what can be read, and whether that is all: a crash may cut the last record off.
+    /// Returns the records that can be decoded, and whether they make up the whole file. A crash may have truncated the last record.
     package static func list(_ bytes: [UInt8]) throws(CBORError) -> (memories: [SavedMemory], isWhole: Bool) {
         guard (bytes.first ?? 0) < 0x80 else { return (try former(bytes), true) }
         var memories: [SavedMemory] = []

@@ -1,19 +1,19 @@
 import Identity
 import Primitives
 
-/// Why a handshake or a record is refused. Whichever it is, the state is as it was before the call.
+/// The reason why a handshake message or record is rejected. In every case, the state is unchanged by the failed call.
 package enum NoiseError: Error, Equatable, Sendable {
     /// The other side is to write next, or the handshake is complete.
     case outOfTurn
-    /// The message would have, or has, this many bytes: more than `Limits.noiseMessageBytesMaximum`.
+    /// The message has, or would have, this many bytes, which exceeds `Limits.noiseMessageBytesMaximum`.
     case messageTooLong(Int)
     case truncated
     case authenticationFailed
     /// The peer's public key is a point of small order.
     case weakPublicKey
-    /// The pattern needs a key for this token that wasn't given.
+    /// The handshake pattern needs a key for this token, and none was provided.
     case missingKey(HandshakePattern.Token)
-    /// As much has been sent or received under this key as its cipher allows.
+    /// The key has reached its cipher's usage limit.
     case nonceExhausted
 
     init(_ error: CryptoError) {
@@ -25,30 +25,30 @@ package enum NoiseError: Error, Equatable, Sendable {
     }
 }
 
-/// A key and the counter of its next nonce (§5.1).
+/// A cipher key and its nonce counter (Noise specification §5.1).
 ///
-/// A copy shares the key's schedules with its original; the two must stay on one thread.
+/// Copies share the key schedule, so they must be used on the same thread.
 package struct CipherState {
     private var cipher: AEAD?
     /// `n`: the nonce of the next message.
     package private(set) var nonce: UInt64 = 0
-    /// Blocks of 16 bytes processed under this key: those of each message, rounded up, and one for its tag.
+    /// The number of 16-byte blocks processed with this key: each message's blocks, rounded up, plus one for its tag.
     package internal(set) var blockCount: UInt64 = 0
 
-    /// InitializeKey; nil for no key yet.
+    /// Noise's InitializeKey. Pass nil if there is no key yet.
     package init(key: SecretBytes? = nil, cipher: NoiseCipher = .chaChaPoly) {
         self.cipher = key.map { AEAD(cipher, key: $0) }
     }
 
     package var hasKey: Bool { cipher != nil }
 
-    /// Nil without a key.
+    /// The cipher in use, or nil if there is no key yet.
     package var kind: NoiseCipher? { cipher?.cipher }
 
-    /// SetNonce, for a transport whose messages may be lost or overtake each other.
+    /// Noise's SetNonce, for a transport that may lose or reorder messages.
     package mutating func setNonce(_ nonce: UInt64) { self.nonce = nonce }
 
-    /// EncryptWithAd. Without a key it is the plaintext itself.
+    /// Noise's EncryptWithAd. Returns the plaintext unchanged if there is no key.
     package mutating func encrypt(associatedData: [UInt8], plaintext: [UInt8]) throws(NoiseError) -> [UInt8] {
         guard let cipher else { return plaintext }
         try checkRoom()
@@ -56,7 +56,7 @@ package struct CipherState {
         return cipher.seal(nonce: nonce, associatedData: associatedData, plaintext: plaintext)
     }
 
-    /// DecryptWithAd. Without a key it is the ciphertext itself. A failure doesn't use up the nonce.
+    /// Noise's DecryptWithAd. Returns the ciphertext unchanged if there is no key. A failure doesn't consume the nonce.
     package mutating func decrypt(associatedData: [UInt8], ciphertext: [UInt8]) throws(NoiseError) -> [UInt8]
     {
         guard let cipher else { return ciphertext }
@@ -69,7 +69,7 @@ package struct CipherState {
         } catch { throw NoiseError(error) }
     }
 
-    /// REKEY (§4.2): a new key that doesn't tell the old one. The nonce goes on.
+    /// Noise's REKEY (§4.2): replaces the key with one that doesn't reveal the old key. The nonce isn't reset.
     package mutating func rekey() {
         guard let cipher else { return }
         var sealed = cipher.seal(nonce: .max, associatedData: [], plaintext: [UInt8](repeating: 0, count: 32))
@@ -82,13 +82,14 @@ package struct CipherState {
         SecretMemory.wipe(&sealed)
     }
 
-    /// The same direction under a key of its own for another cipher. `hash` binds it to the handshake.
+    /// Returns the state of the same direction for another cipher, with a separately derived key. `hash` binds that key to the
+    /// handshake.
     func changed(to other: NoiseCipher, hash: [UInt8]) -> CipherState {
         let label = Array("mesh/1 records \(other.rawValue)".utf8) + hash
         return CipherState(key: cipher?.derivedKey(label), cipher: other)
     }
 
-    /// Whether it has reached one of these limits; that of blocks is AESGCM's alone.
+    /// Returns whether the key has reached either usage limit. The block limit applies only to AES-GCM.
     func hasMet(records: UInt64, aesBlocks: UInt64) -> Bool {
         nonce >= records || kind == .aesGCM && blockCount >= aesBlocks
     }
@@ -106,9 +107,9 @@ package struct CipherState {
 // MARK: - The data path
 
 extension CipherState {
-    /// EncryptWithAd of `header` and `payload`, joined, without copying either: see `AEAD.seal`.
+    /// Noise's EncryptWithAd for the concatenation of `header` and `payload`, without copying either. See `AEAD.seal`.
     ///
-    /// - Parameter out: at least `header.count + payload.count + 16` bytes.
+    /// - Parameter out: a buffer of at least `header.count + payload.count + 16` bytes.
     package mutating func seal(
         associatedData: UnsafeRawBufferPointer = .empty, header: UnsafeRawBufferPointer = .empty,
         payload: UnsafeRawBufferPointer, into out: UnsafeMutableRawBufferPointer
@@ -120,8 +121,8 @@ extension CipherState {
         count(header.count + payload.count)
     }
 
-    /// DecryptWithAd: writes `ciphertext.count - 16` bytes, in place where `out` begins as `ciphertext`
-    /// does. See `AEAD.open`.
+    /// Noise's DecryptWithAd, which writes `ciphertext.count - 16` bytes to `out`. Decrypts in place if both buffers start at the
+    /// same address. See `AEAD.open`.
     package mutating func open(
         associatedData: UnsafeRawBufferPointer = .empty, ciphertext: UnsafeRawBufferPointer,
         into out: UnsafeMutableRawBufferPointer

@@ -2,14 +2,13 @@
 //
 // Theory of operation
 //
-//   A pattern is a list of messages, and a message a list of tokens. Both sides walk the same list: the
-//   writer of a message appends what a token stands for, the reader takes it off, and both mix it into
-//   the symmetric state. So nothing here knows XK from XX, and the code that the product runs on two
-//   patterns and one hash is proven by the public vectors of all of them.
+//   A pattern is a list of messages, and a message is a list of tokens. Both sides process the same list: the
+//   writer appends each token's data, the reader consumes it, and both mix it into the symmetric state. No code
+//   here is specific to a pattern such as XK or XX, so the public test vectors of all patterns and hashes
+//   exercise the same code that runs in production.
 //
-//   `writeMessage` and `readMessage` work on a copy and keep it only when all went well. A message that
-//   is refused leaves the state as it was; whether to wait for a better one or to close is the
-//   caller's choice (over TCP: close).
+//   `writeMessage` and `readMessage` work on a copy of the state and commit it only on success. A rejected message
+//   therefore leaves the state unchanged, and the caller decides whether to wait for another or to close (over TCP: close).
 
 import Identity
 import Primitives
@@ -25,15 +24,14 @@ package struct HandshakeState {
     private var presharedKeys: ArraySlice<SecretBytes>
     private var nextMessage = 0
 
-    /// Initialize.
+    /// Noise's Initialize.
     ///
     /// - Parameters:
-    ///   - cipher, hash: ChaChaPoly and SHA-256 in every handshake of the mesh; others are for the public test
-    ///     vectors.
-    ///   - s: one's own static key pair, where the pattern uses one.
-    ///   - e: one's own ephemeral key pair, fresh, of 32 random bytes, used for this handshake alone.
-    ///   - rs: the peer's static key, where the pattern wants it beforehand. A pattern's pre-message
-    ///     key that is missing is a programmer's error.
+    ///   - cipher, hash: ChaChaPoly and SHA-256 in every mesh handshake. Other values are for the public test vectors.
+    ///   - s: the local static key pair, if the pattern uses one.
+    ///   - e: a fresh local ephemeral key pair from 32 random bytes, used for this handshake only.
+    ///   - rs: the peer's static key, if the pattern requires it in advance. Omitting a required pre-message key is a programming
+    ///     error.
     package init(
         pattern: HandshakePattern, cipher: NoiseCipher = .chaChaPoly, hash: any NoiseHash.Type = SHA256.self,
         initiator: Bool, prologue: [UInt8], s: X25519KeyPair?, e: X25519KeyPair?, rs: X25519PublicKey?,
@@ -67,15 +65,15 @@ package struct HandshakeState {
     /// Whether the next call is `writeMessage`.
     package var isOurTurn: Bool { !isComplete && (nextMessage % 2 == 0) == isInitiator }
 
-    /// The peer's static key: given, or learnt from a message that was authentic.
+    /// The peer's static key, either provided in advance or learned from an authenticated message.
     package var remoteStaticKey: X25519PublicKey? { rs }
 
-    /// `h` so far: once complete, a name of this session that both sides have, and nobody can choose.
+    /// The handshake hash `h` so far. After the handshake it identifies the session: both sides have it, and neither can choose it.
     package var handshakeHash: [UInt8] { symmetricState.handshakeHash }
 
     // MARK: Messages
 
-    /// WriteMessage: the next message, with `payload` in it.
+    /// Noise's WriteMessage: returns the next handshake message, which carries `payload`.
     package mutating func writeMessage(payload: [UInt8]) throws(NoiseError) -> [UInt8] {
         guard isOurTurn else { throw .outOfTurn }
         var next = self
@@ -90,7 +88,7 @@ package struct HandshakeState {
         return message
     }
 
-    /// ReadMessage: the payload of the peer's next message.
+    /// Noise's ReadMessage: processes the peer's next handshake message and returns its payload.
     package mutating func readMessage(_ message: [UInt8]) throws(NoiseError) -> [UInt8] {
         guard !isComplete, !isOurTurn else { throw .outOfTurn }
         guard message.count <= Limits.noiseMessageBytesMaximum else {
@@ -105,9 +103,9 @@ package struct HandshakeState {
         return payload
     }
 
-    /// Split. To ask for it before the handshake is complete is a programmer's error.
+    /// Noise's Split: returns the transport keys. The handshake must be complete.
     ///
-    /// - Parameter secret: of a further agreement in the payloads; MixKey takes it first.
+    /// - Parameter secret: the secret of an additional key agreement carried in the payloads, which is passed to MixKey first.
     package consuming func split(mixing secret: SecretBytes? = nil) -> NoiseTransport {
         precondition(isComplete, "the handshake isn't complete")
         if let secret { symmetricState.mixKey(secret) }
@@ -130,7 +128,7 @@ package struct NoiseTransport {
         self.handshakeHash = handshakeHash
     }
 
-    /// The same, with records under this cipher, where it isn't that of the handshake.
+    /// Returns a transport whose records use `cipher`, deriving new keys if it differs from the handshake's cipher.
     package consuming func changed(to cipher: NoiseCipher) -> NoiseTransport {
         guard cipher != send.kind else { return self }
         return NoiseTransport(
@@ -177,11 +175,11 @@ extension HandshakeState {
 
     private mutating func mixEphemeral(_ key: X25519PublicKey) {
         symmetricState.mixHash(key.bytes)
-        // With pre-shared keys the ephemeral also makes each key unique (§9.2).
+        // With pre-shared keys, the ephemeral key is also mixed in, so that each encryption key is unique (§9.2).
         if pattern.usesPresharedKeys { key.bytes.withUnsafeBytes { symmetricState.mixKey($0) } }
     }
 
-    /// Tokens that both sides treat alike.
+    /// Processes a Diffie-Hellman or PSK token, which the reader and the writer handle in the same way.
     private mutating func mix(_ token: HandshakePattern.Token) throws(NoiseError) {
         switch token {
         case .ee: try mixAgreement(e, re, token)

@@ -6,10 +6,10 @@ struct SymmetricState {
     private let cipher: NoiseCipher
     private var cipherState = CipherState()
     private var chainingKey: SecretBytes
-    /// `h`.
+    /// The handshake hash, `h` in the Noise specification.
     private(set) var handshakeHash: [UInt8]
 
-    /// InitializeSymmetric.
+    /// Noise's InitializeSymmetric.
     init(protocolName: String, cipher: NoiseCipher, hash: any NoiseHash.Type) {
         self.cipher = cipher
         self.hash = hash
@@ -57,7 +57,7 @@ struct SymmetricState {
         return plaintext
     }
 
-    /// Split: the initiator's sending key, then the responder's.
+    /// Noise's Split: returns the initiator's sending state, followed by the responder's.
     func split() -> (CipherState, CipherState) {
         let outputs = hash.hkdf(chainingKey: chainingKey, input: .empty, outputCount: 2)
         return (state(outputs[0]), state(outputs[1]))
@@ -67,7 +67,7 @@ struct SymmetricState {
         CipherState(key: SymmetricState.truncated(output), cipher: cipher)
     }
 
-    /// A hash of 64 bytes is cut to the cipher's 32.
+    /// Truncates a 64-byte hash output to the cipher's 32-byte key size.
     private static func truncated(_ output: SecretBytes) -> SecretBytes {
         guard output.count > AEAD.keyByteCount else { return output }
         return SecretBytes(count: AEAD.keyByteCount) { out in

@@ -1,14 +1,14 @@
-// A policy, indexed for decisions.
+// A policy with indexes for fast authorization decisions.
 //
-// Time is judged by two clocks: the wall clock, and the time that the wall clock would show had nobody set
-// it since the policy was adopted. A lock, or a deny rule, holds while either says so; an allow rule only
-// while both do. So setting a clock back, or forward, gives nobody anything.
+// Time conditions are checked against two clocks: the wall clock, and a steady clock that shows what the wall clock would if it
+// hadn't been adjusted since the policy was adopted. A lock or deny rule applies if either clock says so, and an allow rule only
+// if both do. Setting the clock back or forward therefore grants no access.
 
 import Identity
 import Primitives
 import Workloads
 
-/// When a decision is made.
+/// The time of a policy decision, by the wall clock and by a steady clock that ignores adjustments.
 package struct PolicyTime: Hashable, Sendable {
     package var clock: WallTime
     package var steady: WallTime
@@ -24,7 +24,8 @@ package struct PolicyTime: Hashable, Sendable {
 /// A policy's verdict on a flow.
 package struct PolicyVerdict: Hashable, Sendable {
     package var isAllowed: Bool
-    /// `policy 7 deny[3] "no-batch"`; nil where the policy leaves it to the configurations.
+    /// The deciding rule, such as `policy 7 deny[3] "no-batch"`. Nil if the policy leaves the decision to the workloads'
+    /// configurations.
     package var rule: String?
     package var reason: CloseReason
 }
@@ -34,7 +35,7 @@ package struct CompiledPolicy: Sendable {
     package let head: PolicyHead
     private let allows: PolicyIndex
     private let denies: PolicyIndex
-    /// The index of the rules about channels.
+    /// The indexes of the rules about pub/sub channels.
     private let channelAllows: PolicyIndex
     private let channelDenies: PolicyIndex
     private let requestAllows: PolicyIndex
@@ -69,7 +70,7 @@ package struct CompiledPolicy: Sendable {
         for (index, lock) in document.locks.enumerated() { locks[lock.pattern, default: []].append(index) }
     }
 
-    /// The policy's verdict, regardless of its mode.
+    /// Returns the policy's verdict on a flow, regardless of whether the policy is enforced or only audited.
     package func verdict(_ question: PolicyQuestion, at time: PolicyTime) -> PolicyVerdict {
         for subject in [question.from, question.to] + question.beside.flatMap({ [$0.from, $0.to] }) {
             if let refusal = refusal(of: subject, at: time) { return refusal }
@@ -92,7 +93,7 @@ package struct CompiledPolicy: Sendable {
         }
     }
 
-    /// The rule that allows the whole flow.
+    /// Returns the first rule that allows the whole flow, as opposed to only some of its requests.
     private func allowingRule(_ question: PolicyQuestion, _ time: PolicyTime) -> String? {
         var allowing: PolicyQuestion = question
         allowing.beside.removeAll { !$0.mayAllow }
@@ -110,9 +111,9 @@ package struct CompiledPolicy: Sendable {
         .first.map { document.requestRules[$0].location($0) }
     }
 
-    /// The restrictions on the requests of an allowed flow; nil if there are none.
+    /// Returns the restrictions on the HTTP requests of an allowed flow, or nil if there are none.
     ///
-    /// - Parameter needsRule: false for a second name of the flow, which restricts only if a request rule mentions it.
+    /// - Parameter needsRule: false for an alternative description of the flow, which is restricted only if a request rule mentions it.
     package func requestRestriction(_ question: PolicyQuestion, at time: PolicyTime, needsRule: Bool = true)
         -> RequestRestriction?
     {
@@ -129,7 +130,8 @@ package struct CompiledPolicy: Sendable {
                     .init(name: name(rule.location(index)), requests: rule.requests ?? []))
             }
         }
-        // A flow that no rule allows has its own audit record.
+        // Under `unmatched: deny`, restrict the flow to the allowed requests. In audit mode this is skipped if no rule allows
+        // any, because that flow already has its own audit record.
         if document.unmatched == .deny, needsRule && restriction.isEnforced || !allowed.isEmpty,
             allowingRule(question, time) == nil
         {
@@ -138,7 +140,7 @@ package struct CompiledPolicy: Sendable {
         return restriction.denied.isEmpty && restriction.allowed == nil ? nil : restriction
     }
 
-    /// The rule that matches, as records print it. Channels are decided by rules about port 6379, too.
+    /// Returns the first matching rule, as it appears in records. Flow rules for port 6379 also apply to channels.
     private func first(
         of rules: PolicyIndex, _ channelRules: PolicyIndex, _ question: PolicyQuestion,
         _ action: PolicyRule.Action, _ time: PolicyTime
@@ -157,7 +159,7 @@ package struct CompiledPolicy: Sendable {
             .map { document.channelRules[$0].location($0) }
     }
 
-    /// Why a subject may have no flow or session at all; nil if it may.
+    /// Returns the denial for a subject that is revoked or locked, and so may have no flows at all. Returns nil otherwise.
     package func refusal(of subject: PolicySubject, at time: PolicyTime) -> PolicyVerdict? {
         if let index = revocation(of: subject) {
             let revocation = document.revocations[index]
@@ -178,7 +180,7 @@ package struct CompiledPolicy: Sendable {
     /// Whether this certificate, or its signer, is revoked.
     package func isRevoked(_ subject: PolicySubject) -> Bool { revocation(of: subject) != nil }
 
-    /// Whether a policy key, or an issuer's, is revoked.
+    /// Returns whether the policy key or issuer key with this ID is revoked.
     package func isRevoked(keyID: [UInt8]) -> Bool { revokedIssuers[keyID] != nil }
 
     private func revocation(of subject: PolicySubject) -> Int? {
@@ -208,12 +210,12 @@ package struct CompiledPolicy: Sendable {
 
     private func tail(_ reason: String) -> String { reason.isEmpty ? "" : ": \(reason)" }
 
-    /// The next moment after `time` at which a window begins or ends, or a lock ends; nil: never.
+    /// Returns the next time after `time` at which a rule's window opens or closes or a lock expires, or nil if there is none.
     package func boundary(after time: WallTime) -> WallTime? { boundaries.next(after: time) }
 }
 
 extension PolicyQuestion {
-    /// The names of the flow that a rule with this action can match.
+    /// Returns this query and those of its alternative descriptions that a rule with this action can match.
     fileprivate func names(for action: PolicyRule.Action) -> [PolicyQuestion] {
         [self] + beside.filter { $0.mayAllow || action == .deny }
     }
@@ -226,11 +228,11 @@ extension PolicyRule.Window {
     }
 }
 
-/// The moments at which what a policy says changes by itself.
+/// The times at which a policy's verdicts can change because a window opens or closes or a lock expires.
 private struct PolicyBoundaries: Sendable {
-    /// In ascending order.
+    /// The absolute boundary times, in ascending order.
     private let moments: [WallTime]
-    /// Minutes after midnight, rising.
+    /// The daily boundaries, in minutes after midnight, in ascending order.
     private let minutes: [UInt16]
 
     init(_ document: PolicyDocument) {

@@ -1,7 +1,7 @@
-// A signed heartbeat from the party that guards a domain's policy.
+// A signed heartbeat (beacon) from the party that supervises a domain's policy.
 //
-// A domain whose policy names freshness keys lets no flow live longer than a lease after the last beacon
-// that was signed with one of them. A beacon says when it was made, and nothing else.
+// If the policy lists freshness keys, flows continue for at most one lease period after the last beacon signed with one of them.
+// A beacon asserts nothing but its creation time.
 
 import Identity
 import Primitives
@@ -9,7 +9,7 @@ import Primitives
 package struct FreshnessBeacon: Hashable, Sendable {
     package let trustDomain: TrustDomainID
     package let issuedAt: WallTime
-    /// The id of the key that signed it: 16 bytes.
+    /// The 16-byte ID of the key that signed the beacon.
     package let keyID: [UInt8]
     private let signed: SignedBytes
 
@@ -19,7 +19,7 @@ package struct FreshnessBeacon: Hashable, Sendable {
         static let keyID: UInt64 = 4
     }
 
-    /// - Returns: the bytes to send.
+    /// Returns a signed, encoded beacon for the time `now`.
     package static func signed(
         of trustDomain: TrustDomainID, at now: WallTime, by key: SigningKeyPair
     ) -> [UInt8] {
@@ -53,18 +53,18 @@ package struct FreshnessBeacon: Hashable, Sendable {
     }
 }
 
-/// The beacons that count under the policy at hand.
+/// Tracks the freshness beacons that are valid under the current policy.
 package struct Freshness: Sendable {
-    /// The newest issue time heard of each key: a beacon that is repeated doesn't count again.
+    /// The latest issue time seen for each key, so that a replayed beacon has no effect.
     private var newest: [[UInt8]: WallTime] = [:]
-    /// Nil before the first beacon.
+    /// The time until which the policy counts as fresh. Nil before the first beacon or grace period.
     package private(set) var until: MonotonicTime?
-    /// The beacon that `until` rests on, for peers that connect later.
+    /// The beacon from which `until` was computed, retained for peers that connect later.
     package private(set) var beacon: [UInt8]?
 
     package init() {}
 
-    /// - Returns: whether the beacon extends `until`.
+    /// Verifies and records a beacon. Returns whether it extends `until`.
     package mutating func take(
         _ bytes: [UInt8], for policy: PolicyDocument, at now: Now
     ) throws(PolicyError) -> Bool {
@@ -92,12 +92,12 @@ package struct Freshness: Sendable {
         return true
     }
 
-    /// A policy that asks for beacons follows one that didn't: what is allowed goes on for a lease.
+    /// Starts a grace period of one lease, for when a policy that requires beacons replaces one that didn't.
     package mutating func begin(at now: MonotonicTime) {
         if until == nil { until = now + Limits.lease }
     }
 
-    /// Forgets the keys that the policy no longer names, and what rested on them.
+    /// Discards the state of keys that the policy no longer lists, including a current beacon signed with such a key.
     package mutating func keep(only keys: [SigningPublicKey]) {
         let kept = Set(keys.map(\.keyID))
         newest = newest.filter { kept.contains($0.key) }

@@ -23,7 +23,7 @@ extension PolicyDocument {
         static let requestRules: UInt64 = 82
     }
 
-    /// The canonical form that is signed. An empty list is left out.
+    /// Returns the canonical encoding that is signed. Empty lists are omitted.
     package func body() -> [UInt8] {
         var written = VersionedFields(version: version, unknown: unknown)
         written.known[Key.trustDomain] = .bytes(trustDomain.bytes)
@@ -75,7 +75,7 @@ extension PolicyDocument {
         }
         do { try readLists(read.known) } catch { throw PolicyError(error) }
         if let field = impossibleField { throw .invalid(field: field) }
-        // Each value has one encoding: an explicit empty list, for example, is refused.
+        // Reject non-canonical encodings, such as an explicit empty list, because each value must have exactly one.
         guard self.body() == body else { throw .invalid(field: "encoding") }
     }
 
@@ -111,7 +111,7 @@ extension PolicyDocument {
         if let item = fields[Key.ledger] { ledger = try PolicyLedger(item) }
     }
 
-    /// The first field that is impossible, or past its limit.
+    /// The name of the first field that is invalid or exceeds its limit, or nil if there is none.
     var impossibleField: String? {
         if epoch == 0 || epoch == .max { return "epoch" }
         if !(0...Int64(WallTime.millisecondsMaximum)).contains(issuedAt.milliseconds) { return "issue time" }
@@ -180,7 +180,7 @@ extension PolicyRevocation {
 }
 
 extension WorkloadName {
-    /// A name as a policy writes it: a pattern without wildcards.
+    /// Parses a name as written in a policy, which is an identity pattern without wildcards.
     init?(written text: String) {
         guard let pattern = IdentityPattern(written: text), case .exactly(let namespace) = pattern.namespace,
             case .exactly(let name) = pattern.name

@@ -1,28 +1,26 @@
-// The signed policy of a trust domain: what it says. Its form on the wire is in docs/internals/wire.md.
+// The contents of a trust domain's signed policy. docs/internals/wire.md describes its wire format.
 //
 // Theory of operation
 //
-//   A domain has one policy at a time, numbered by its epoch. It is written by an operator, signed with a
-//   policy key that a root certifies, and spread from sidecar to sidecar and from node to node by its
-//   head. It stands beside the configurations of both ends of a flow: a deny rule takes away what they
-//   allow, an allow rule is needed besides them where `unmatched` says so. Nothing in a policy can give
-//   what the configurations don't.
+//   A domain has one policy at a time, numbered by its epoch. An operator writes it and signs it with a policy key
+//   that a root certifies. It spreads between sidecars and between nodes, which compare its head (epoch and hash).
+//   The policy applies in addition to the configurations at both ends of a flow: a deny rule overrides what they
+//   allow, and an allow rule is also required if `unmatched` says so. It can never allow what they don't.
 //
-//   The document grows by the rule of `VersionedFields`. Rules and parties don't: a condition that a
-//   reader doesn't know would make a rule match more than it was meant to, so any unknown field of theirs
-//   refuses the whole document.
+//   New document fields follow the compatibility rule of `VersionedFields`. Rules and their parties don't: ignoring
+//   an unknown condition would make a rule match too much, so an unknown field there invalidates the whole document.
 //
-//   Rules about single channels or requests are lists of their own, which an earlier reader skips.
+//   Rules about individual channels or requests are in separate lists, which older readers skip.
 //
-//   Rules lie in the document as byte strings, each a canonical item of its own, so that a reader of a
-//   hundred thousand holds one of them at a time as a tree.
+//   Each rule is embedded as a byte string with its own canonical encoding, so that a reader of 100,000 rules
+//   holds only one of them as a parsed tree at a time.
 
 import Identity
 import Primitives
 
 package struct PolicyDocument: Hashable, Sendable {
     package enum Mode: UInt64, Hashable, Sendable, CaseIterable {
-        /// Decides, and records what it would have done; cuts nothing.
+        /// The policy is evaluated and its denials are recorded, but no flow is blocked.
         case audit = 0
         case enforce = 1
 
@@ -31,15 +29,15 @@ package struct PolicyDocument: Hashable, Sendable {
 
     /// The verdict for a flow that no rule matches.
     package enum Unmatched: UInt64, Hashable, Sendable, CaseIterable {
-        /// Refused: a flow needs an allow rule of the policy besides both configurations.
+        /// The flow is denied. It needs an allow rule in the policy, in addition to both workloads' configurations.
         case deny = 0
-        /// As the configurations say: the policy only takes away.
+        /// The workloads' configurations decide, and the policy only adds denials.
         case configs = 1
 
         package var name: String { self == .deny ? "deny" : "configs" }
     }
 
-    /// How hosts find each other, besides what each one's own `node.yaml` says.
+    /// How hosts discover each other, in addition to the settings in each host's `node.yaml`.
     package enum Discovery: Hashable, Sendable, CaseIterable {
         case configs
         case internet
@@ -48,30 +46,30 @@ package struct PolicyDocument: Hashable, Sendable {
     }
 
     package var trustDomain: TrustDomainID
-    /// From 1 up; a higher one replaces a lower one.
+    /// The policy's version number, starting at 1. A higher epoch replaces a lower one.
     package var epoch: UInt64
     package var issuedAt: WallTime
     package var mode: Mode
     package var unmatched: Unmatched
     package var rules: [PolicyRule] = []
-    /// Rules that name channels; of a later schema.
+    /// The rules about individual pub/sub channels. Added in a later schema.
     package var channelRules: [PolicyRule] = []
-    /// Rules that name requests; of a later schema, too.
+    /// The rules about individual HTTP requests. Added in a later schema.
     package var requestRules: [PolicyRule] = []
     package var revocations: [PolicyRevocation] = []
     package var locks: [PolicyLock] = []
-    /// Where there are any, a flow also needs a beacon signed with one of them, no older than the lease.
+    /// The keys that may sign freshness beacons. If there are any, flows also require a beacon that is no older than the lease.
     package var freshnessKeys: [SigningPublicKey] = []
-    /// Heads of earlier epochs that this document replaces, also where they stood against each other.
+    /// The heads of the earlier policies that this document replaces, including policies that conflicted with each other.
     package var settles: [PolicyHead] = []
-    /// Shares of versions; of a later schema, and skipped by readers that don't know them.
+    /// The traffic splits between workload versions. Added in a later schema, and skipped by older readers.
     package var splits: [TrafficSplit] = []
-    /// Of a later schema, too.
+    /// Whether hosts also search for each other on the internet. Added in a later schema.
     package var discovery = Discovery.configs
-    /// The history by which concurrent policies are merged; of a later schema, too.
+    /// The history with which concurrently signed policies are merged. Added in a later schema.
     package var ledger: PolicyLedger?
     package internal(set) var version = StructureVersion()
-    /// Fields of a later version, kept as they came.
+    /// The fields of a later format version, preserved unchanged.
     package internal(set) var unknown: [CBOR.Pair] = []
 
     package var ruleCount: Int { rules.count + channelRules.count + requestRules.count }
@@ -148,7 +146,7 @@ package struct PolicyLock: Hashable, Sendable {
 }
 
 extension Limits {
-    /// A signed policy: 100,000 rules of 160 bytes, and room for the rest.
+    /// The maximum size of a signed policy, enough for 100,000 rules of 160 bytes and the other fields.
     package static let policyBytesMaximum = 16 << 20
     package static let policyRulesMaximum = 100_000
     package static let policyChannelRulesMaximum = 4_096
@@ -156,13 +154,15 @@ extension Limits {
     package static let policyRevocationsMaximum = 65_536
     package static let policyLocksMaximum = 4_096
     package static let policyFreshnessKeysMaximum = 8
-    /// The name of a rule.
+    /// The maximum length of a rule's name, in bytes.
     package static let policyNameBytesMaximum = 63
-    /// Why something is revoked or locked.
+    /// The maximum length of the reason for a revocation or lock, in bytes.
     package static let policyReasonBytesMaximum = 128
-    /// The limit for each list of a rule: an end's patterns, versions, executables and labels; topics; channels; requests.
+    /// The maximum length of each list in a rule: either end's patterns, versions, executables and labels, and the topics,
+    /// channels and requests.
     package static let policyListMaximum = 16
     package static let policyPortsMaximum = 64
-    /// Entries of the index that a policy is decided by: patterns of both ends multiplied, and ports.
+    /// The maximum size of a policy's rule index. Each rule counts as the product of its source patterns, destination patterns
+    /// and ports.
     package static let policyIndexEntriesMaximum = 4_000_000
 }

@@ -1,38 +1,38 @@
 import Identity
 import Primitives
 
-/// Why a policy, or a beacon, isn't taken. Nothing has changed then.
+/// The reason why a policy or beacon is rejected. A rejection leaves the state unchanged.
 package enum PolicyError: VersionedFieldsError, Equatable, Sendable, CustomStringConvertible {
-    /// More than `Limits.policyBytesMaximum`.
+    /// The policy is larger than `Limits.policyBytesMaximum`.
     case tooLarge(bytes: Int)
     case malformed(CBORError)
-    /// A field that is missing, of a wrong type, impossible, or past its limit.
+    /// A field is missing, has the wrong type or an invalid value, or exceeds its limit.
     case invalid(field: String)
     case unknownCriticalField(UInt64)
     case needsReader(version: UInt64)
-    /// The policy to be signed has rules that can't be intended.
+    /// The policy to be signed contains evident mistakes, such as rules that can never match.
     case problems(first: PolicyProblem, count: Int)
     case wrongDomain(TrustDomainID, expected: TrustDomainID)
-    /// The certificate beside it isn't a policy key's of this domain.
+    /// The attached certificate isn't a policy key certificate of this domain.
     case wrongCertificate
     case badCertificate(CertificateError)
     case unknownRoot(keyID: [UInt8])
     case badCertificateSignature
     case badSignature
-    /// The policy says that it was signed when the policy key's certificate wasn't valid.
+    /// The policy's issue time is outside the validity period of its key's certificate.
     case signedOutsideCertificate
-    /// How far the issue time lies in the future, beyond the allowed skew.
+    /// The issue time is this far in the future, beyond the allowed clock skew.
     case notYetIssued(milliseconds: Int64)
     case olderEpoch(UInt64, held: UInt64)
-    /// Two policies of one epoch stand against each other; only a policy that settles both is taken.
+    /// Two policies of the same epoch conflict, and only a policy that replaces both is accepted.
     case frozen(epoch: UInt64)
     case revokedKey(keyID: [UInt8])
-    /// The bytes that came aren't those of the head that was asked for.
+    /// The received policy doesn't match the head (epoch and hash) that was requested.
     case wrongHead(PolicyHead, expected: PolicyHead)
     case unknownFreshnessKey(keyID: [UInt8])
-    /// A beacon that is past the lease, by how much.
+    /// The beacon is older than the lease period, by this much.
     case staleBeacon(milliseconds: Int64)
-    /// The beacon is no newer than the one held.
+    /// The beacon is no newer than the last one from the same key.
     case repeatedBeacon
 
     package var description: String {
@@ -64,7 +64,7 @@ package enum PolicyError: VersionedFieldsError, Equatable, Sendable, CustomStrin
         }
     }
 
-    /// Describes the refusals that depend on what is already held.
+    /// The description of the errors that depend on the current time or the stored policies.
     private var descriptionOfState: String {
         switch self {
         case .notYetIssued(let milliseconds):

@@ -2,17 +2,16 @@
 //
 // Theory of operation
 //
-//   Everyone states heads, and whoever hears one that it wants asks the one who stated it. One policy is
-//   fetched at a time, from one peer; heads that others state meanwhile wait. What has come is verified
-//   as a whole, adopted, and stated in turn. A peer that doesn't answer, answers slowly, or sends what
-//   doesn't verify loses its turn to the next; a policy that was refused for what it says isn't asked for
-//   again.
+//   All parties report their policy heads (epoch and hash), and a party that sees a head that it needs requests the
+//   policy from the sender. One policy is fetched at a time, from one peer; other offers wait. The received policy is
+//   verified as a whole, adopted, and reported in turn. If a peer doesn't respond, is too slow, or sends invalid
+//   data, the next peer is tried. A policy that was rejected for its contents isn't requested again.
 //
-//   Where reading a large policy must not hold others up (`readsAside`), what has come is handed out as
-//   bytes, and `read` takes it back; the transfer lasts until then.
+//   If parsing a large policy must not block other work (`readsAside`), its bytes are handed to the caller, which
+//   returns the result through `read`. The transfer remains active until then.
 //
-//   The same type serves a sidecar (whose peers are its sessions and its node) and a node (whose peers are
-//   its clients and other nodes).
+//   Both sidecars (whose peers are their sessions and their node) and nodes (whose peers are their clients and
+//   other nodes) use this type.
 
 import Identity
 import Primitives
@@ -22,9 +21,10 @@ package struct PolicyExchange<Peer: Hashable & Sendable>: Sendable {
         case send(Peer, PolicyMessage)
         /// Parse these bytes off the event loop, and pass the result to `read`.
         case toBeRead([UInt8], as: PolicyHead)
-        /// In force from now on: persist it, and state it to everyone. The store may hold others beside it.
+        /// This policy is now in force. The caller must persist it and report it to all peers. The store may hold other policies
+        /// beside it.
         case adopted(SignedPolicy)
-        /// Another policy stands beside the first.
+        /// This policy is now in force alongside the current one, because neither replaces the other.
         case conflict(SignedPolicy)
         /// A beacon that extends freshness, and its sender.
         case beacon([UInt8], from: Peer?)
@@ -47,12 +47,13 @@ package struct PolicyExchange<Peer: Hashable & Sendable>: Sendable {
     package private(set) var freshness = Freshness()
     private let readsAside: Bool
     private var transfer: Transfer?
-    /// Heads that are wanted, and who has them, in the order in which they were stated.
+    /// The needed policy heads and the peers that have them, in the order in which they were reported.
     private var offers: [(peer: Peer, head: PolicyHead)] = []
     private var refused: [PolicyHead] = []
-    /// The last offers of policies that seemed to be covered. They count again once the covering one has ended.
+    /// Recent offers that were skipped because a stored policy seemed to supersede them. They are reconsidered if that policy
+    /// becomes invalid.
     private var passedOffers: [(peer: Peer, head: PolicyHead)] = []
-    /// The last beacon that came while the policy by which it is judged was on its way.
+    /// The last beacon that arrived during a policy transfer, to be verified again against the new policy.
     private var earlyBeacon: (bytes: [UInt8], peer: Peer?)?
 
     package init(domain: TrustDomainID, readsAside: Bool = false, keepsReplaced: Bool = false) {
@@ -76,10 +77,12 @@ package struct PolicyExchange<Peer: Hashable & Sendable>: Sendable {
     }
 }
 
-// MARK: - What comes in
+// MARK: - Inputs
 
 extension PolicyExchange {
-    /// - Parameter partBytes: the largest part that is sent to this peer.
+    /// Handles a policy message from `peer`.
+    ///
+    /// - Parameter partBytes: the maximum size of each policy part sent to this peer.
     package mutating func handle(
         _ message: PolicyMessage, from peer: Peer, partBytes: Int = Limits.policyPartBytesMaximum,
         bundle: TrustBundle, at now: Now
@@ -94,11 +97,11 @@ extension PolicyExchange {
         }
     }
 
-    /// `peer` has the policy of `head`.
+    /// Records that `peer` has the policy identified by `head`, and starts fetching it if it is needed.
     package mutating func heard(
         _ head: PolicyHead, from peer: Peer, at now: MonotonicTime
     ) -> [Event] {
-        // A peer may hold several policies, and states the highest first.
+        // Drop only the peer's offers of lower epochs, because a peer may hold several policies and reports the highest first.
         if !store.heads.contains(head) {
             offers.removeAll { $0.peer == peer && $0.head.epoch < head.epoch }
         }
@@ -115,7 +118,7 @@ extension PolicyExchange {
         return fetchNext(at: now)
     }
 
-    /// A whole policy: from the disk, or from where no exchange is needed.
+    /// Verifies and adopts a complete policy that needs no transfer, such as one loaded from disk.
     package mutating func take(
         _ bytes: [UInt8], from peer: Peer?, bundle: TrustBundle
     ) -> [Event] {
@@ -136,17 +139,18 @@ extension PolicyExchange {
         } catch .repeatedBeacon { return [] } catch { return [.refused(error, from: peer)] }
     }
 
-    /// Call this once a policy has arrived: beacons aren't resent, and the next one takes seconds.
+    /// Verifies a beacon that arrived during a transfer. Call this after a policy has arrived, because beacons aren't resent and
+    /// the next one takes seconds.
     package mutating func judgeEarlyBeacon(at now: Now) -> [Event] {
         guard transfer == nil, let beacon = earlyBeacon else { return [] }
         earlyBeacon = nil
         return take(beacon: beacon.bytes, from: beacon.peer, at: now)
     }
 
-    /// The policy at hand asks for beacons for the first time: what is allowed goes on for a lease.
+    /// Starts a grace period of one lease, for when the current policy is the first to require beacons.
     package mutating func beginFreshness(at now: MonotonicTime) { freshness.begin(at: now) }
 
-    /// The peer is gone.
+    /// Discards the offers of a disconnected peer. If a policy was being fetched from it, tries the next peer.
     package mutating func left(_ peer: Peer, at now: MonotonicTime) -> [Event] {
         offers.removeAll { $0.peer == peer }
         passedOffers.removeAll { $0.peer == peer }
@@ -155,7 +159,7 @@ extension PolicyExchange {
         return fetchNext(at: now)
     }
 
-    /// Takes the result of parsing the bytes that `toBeRead` handed out.
+    /// Completes a transfer with the result of parsing the bytes from a `toBeRead` event.
     package mutating func read(
         _ result: Result<SignedPolicy, PolicyError>, as head: PolicyHead, bundle: TrustBundle,
         at now: MonotonicTime
@@ -164,13 +168,13 @@ extension PolicyExchange {
         return end(transfer, with: result, at: now, bundle: bundle)
     }
 
-    /// The trusted roots have changed: a refused policy may be valid now.
+    /// Clears the list of rejected policies after the trusted roots have changed, because one of them may now be valid.
     package mutating func trustChanged() { refused = [] }
 
     package mutating func deadline(at now: MonotonicTime) -> [Event] {
         guard let transfer, let due = nextDeadline, due <= now else { return [] }
         self.transfer = nil
-        // The peer may state its head again, and is then asked again, after the others.
+        // Drop the timed-out peer's offers. If it reports its head again, it is retried after the other peers.
         offers.removeAll { $0.peer == transfer.peer }
         return fetchNext(at: now)
     }
@@ -271,7 +275,8 @@ extension PolicyExchange {
         }
     }
 
-    /// A policy that came under a head that isn't its own says nothing about that head.
+    /// Records that the policy with this head was rejected. A `wrongHead` error isn't recorded, because it says nothing about the
+    /// real policy with that head.
     private mutating func refuse(_ head: PolicyHead, for error: PolicyError) {
         if case .wrongHead = error { return }
         if refused.count >= Limits.policyRefusedMaximum { refused.removeFirst() }
@@ -280,10 +285,10 @@ extension PolicyExchange {
 
     // MARK: Answering
 
-    /// The messages that answer a request for a policy.
+    /// Returns the messages that answer a request for the policy `head`, starting at the byte `offset`.
     package func answer(_ head: PolicyHead, from offset: Int, partBytes: Int) -> [PolicyMessage] {
         guard let policy = store.policy(of: head) else {
-            // Replaced meanwhile: the newer head says so.
+            // The requested policy has been replaced, so reply with the current heads.
             return store.heads.map { .head($0) }
         }
         let bytes = policy.encoded
@@ -298,7 +303,7 @@ extension PolicyExchange {
                         bytes: Array(bytes[start..<end]))))
             start = end
         }
-        // A peer that has the whole policy can verify the beacon.
+        // Append the beacon to the last part, because the peer can verify it only once it has the whole policy.
         return start < bytes.count ? parts : parts + beacons
     }
 }

@@ -1,14 +1,14 @@
-// The policy that a sidecar decides by, with its clocks and freshness.
+// The policy that a sidecar enforces, together with its time reference and beacon freshness.
 
 import Identity
 import Primitives
 
-/// A single policy, or several concurrent ones, whose strictest verdict holds.
+/// The policy in force, or several concurrent policies, in which case the strictest verdict applies.
 package struct PolicyInForce: Sendable {
     package private(set) var policies: [CompiledPolicy]
-    /// When the policy was adopted: from it runs the clock that nobody can set.
+    /// The time at which the policy was adopted. The steady clock, which ignores wall-clock adjustments, starts from it.
     private let adoptedAt: Now
-    /// Until when the newest beacon counts; nil before the first.
+    /// The time until which the latest beacon keeps the policy fresh. Nil before the first beacon.
     package var freshUntil: MonotonicTime?
 
     package init(_ policy: CompiledPolicy, at now: Now) {
@@ -16,13 +16,13 @@ package struct PolicyInForce: Sendable {
         adoptedAt = now
     }
 
-    /// Another policy that stands beside the first.
+    /// Adds a policy that is in force alongside the existing ones.
     package mutating func add(rival: CompiledPolicy) { policies.append(rival) }
 
-    /// - Parameter held: the first one is the same as before.
+    /// Replaces the list of policies in force. The first policy in `held` must be the same as before.
     package mutating func replace(with held: [CompiledPolicy]) { policies = held }
 
-    /// Whether channels of one flow may differ.
+    /// Whether any policy has rules about individual channels, so that the channels of one flow may get different verdicts.
     package var namesChannels: Bool { policies.contains { !$0.document.channelRules.isEmpty } }
 
     package var asksForBeacons: Bool {
@@ -33,7 +33,7 @@ package struct PolicyInForce: Sendable {
         PolicyTime(clock: now.wall, steady: adoptedAt.wall + (now.monotonic - adoptedAt.monotonic))
     }
 
-    /// The strictest verdict of the policies in `enforce` mode, freshness included, and any verdict that was only audited.
+    /// Returns the strictest verdict of the enforced policies, including the freshness check, and any denial by a policy in audit mode.
     func verdict(
         _ question: PolicyQuestion, at now: Now
     ) -> (verdict: PolicyVerdict, audited: PolicyVerdict?) {
@@ -66,7 +66,8 @@ package struct PolicyInForce: Sendable {
             isAllowed: false, rule: "policy \(policy.head.epoch) no fresh beacon", reason: .freshness)
     }
 
-    /// Why nothing at all may pass between these; nil where rules alone decide.
+    /// Returns the denial that blocks all traffic of these subjects: a revocation, a lock or a missing beacon. Returns nil if
+    /// there is none.
     func refusal(of subjects: [PolicySubject], at now: Now) -> PolicyVerdict? {
         let time = time(at: now)
         for policy in policies where policy.document.mode == .enforce {
@@ -78,12 +79,12 @@ package struct PolicyInForce: Sendable {
         return nil
     }
 
-    /// Whether a certificate, or what signed it, is revoked.
+    /// Returns whether an enforced policy revokes the subject's certificate or its issuer.
     func isRevoked(_ subject: PolicySubject) -> Bool {
         policies.contains { $0.document.mode == .enforce && $0.isRevoked(subject) }
     }
 
-    /// When a verdict next changes by itself; nil: never. By both clocks.
+    /// Returns the next time at which a verdict can change through the passage of time, by either clock, or nil if there is none.
     package func nextChange(after now: Now) -> MonotonicTime? {
         let time = time(at: now)
         var next: [MonotonicTime] = []
@@ -92,7 +93,7 @@ package struct PolicyInForce: Sendable {
                 guard let boundary = policy.boundary(after: clock) else { continue }
                 let (duration, isOver) = boundary.milliseconds.subtractingReportingOverflow(
                     clock.milliseconds)
-                // Farther than a year: the timer is set again by then.
+                // Clamp distant boundaries to avoid overflow. The timer is set again before then.
                 let wait =
                     isOver ? Limits.policyTimerMaximum : .milliseconds(UInt64(max(0, min(duration, 1 << 35))))
                 next.append(now.monotonic + min(wait, Limits.policyTimerMaximum))

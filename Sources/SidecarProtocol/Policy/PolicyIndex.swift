@@ -1,21 +1,21 @@
-// The rules of a policy by whom they concern, so that a decision looks at few of them.
+// Indexes a policy's rules by source and destination, so that a decision examines few of them.
 //
 // Theory of operation
 //
-//   A pattern has two parts, each a name or `*`. So a caller is matched by four patterns at most, a
-//   callee by four, and a flow by sixteen pairs of patterns: sixteen look-ups, in a table from pairs to
-//   the rules that have them. Names are numbered first, so that a pair is two integers.
+//   A pattern has two parts, each a name or `*`. At most four patterns therefore match a caller, four a callee, and
+//   sixteen pairs a flow. A decision makes up to sixteen lookups in a table from pairs to their rules. Names are
+//   mapped to numbers first, so that a pair is two integers.
 //
-//   Where many rules share one pair (`*/*` to `*/*`, with ports or labels telling them apart), the pair
-//   has a second table, from single conditions to rules. Each rule lies there under one kind of its
-//   conditions, the one that the fewest other rules share; a flow is looked up under each condition that
-//   it could meet. Rules that have none, or differ by their windows alone, are looked at one by one.
+//   If many rules share a pair (such as `*/*` to `*/*`, with different ports or labels), the pair gets a second
+//   table, from individual conditions to rules. Each rule is filed under the kind of condition that the fewest
+//   other rules share, and a flow is looked up under every condition that it could meet. Rules without
+//   conditions, or that differ only in their time windows, are scanned linearly.
 
 import Identity
 import Workloads
 
 struct PolicyIndex: Sendable {
-    /// A pair of patterns. A part is 0 for `*`, else the number of its text.
+    /// A source and a destination pattern. Each half of a value is 0 for `*`, or the number assigned to the namespace or name.
     private struct Pair: Hashable {
         var from: UInt64
         var to: UInt64
@@ -33,14 +33,14 @@ struct PolicyIndex: Sendable {
         case topic(String)
     }
 
-    /// The rules of a pair that has many.
+    /// The secondary index, by condition, for a pattern pair that has many rules.
     private struct Table {
         var plain: [Int32] = []
         var byCondition: [Condition: [Int32]] = [:]
     }
 
     private var numbers: [String: UInt32] = [:]
-    /// Where the rules of a pair lie in `entries`; by their numbers among the policy's rules, rising.
+    /// The range of `entries` that holds each pair's rules, as ascending indices into the policy's rule list.
     private var ranges: [Pair: Range<Int32>] = [:]
     private var entries: [Int32] = []
     private var tables: [Pair: Table] = [:]
@@ -67,7 +67,7 @@ struct PolicyIndex: Sendable {
         }
     }
 
-    /// Rules of one pair that are looked at one by one.
+    /// The maximum number of rules of one pattern pair that are scanned linearly, without a secondary index.
     private static let groupMaximum = 16
 
     // MARK: Building
@@ -107,7 +107,7 @@ struct PolicyIndex: Sendable {
 
     // MARK: Looking up
 
-    /// The first rule that concerns the flow and holds at all of `times`, or at one of them.
+    /// Returns the index of the first rule that matches the flow and whose time window satisfies `isOpen`.
     func first(
         _ question: PolicyQuestion, in rules: [PolicyRule], holdsAt isOpen: (PolicyRule.Window) -> Bool
     ) -> Int? {
@@ -143,7 +143,7 @@ struct PolicyIndex: Sendable {
         return found == .max ? nil : Int(found)
     }
 
-    /// The first rule that covers all of `rule`.
+    /// Returns the index of the first rule that matches every flow that `rule` matches.
     func first(covering rule: PolicyRule, in rules: [PolicyRule]) -> Int? {
         guard let from = rule.from.patterns.first, let to = rule.to.patterns.first else { return nil }
         var found = Int32.max
@@ -152,7 +152,7 @@ struct PolicyIndex: Sendable {
                 if rules[Int(index)].covers(rule) { found = index }
             }
         }
-        // A rule that covers this one has each of its conditions, and so lies under one of them.
+        // A covering rule is filed under a condition that this rule also has, so only those conditions need to be searched.
         let conditions = Set(rule.conditionKinds.joined())
         for from in variants(from) {
             for to in variants(to) {
@@ -170,12 +170,12 @@ struct PolicyIndex: Sendable {
         return found == .max ? nil : Int(found)
     }
 
-    /// The patterns that match a name, if any rule has them.
+    /// Returns the numbers of the patterns that could match a workload, omitting names that no rule uses.
     private func variants(_ workload: WorkloadName) -> [UInt64] {
         variants(namespace: numbers[workload.namespace], name: numbers[workload.name])
     }
 
-    /// The patterns that are as wide as this one, or wider.
+    /// Returns the numbers of the patterns that are equal to or wider than `pattern`.
     private func variants(_ pattern: IdentityPattern) -> [UInt64] {
         func known(_ part: IdentityPattern.Part) -> UInt32? {
             if case .exactly(let text) = part { numbers[text] } else { nil }
@@ -197,7 +197,7 @@ struct PolicyIndex: Sendable {
 // MARK: - Conditions
 
 extension PolicyRule {
-    /// Kinds of conditions, of which each must hold, and holds where one of its conditions is met.
+    /// The rule's conditions, grouped by kind. The rule matches only if at least one condition in every group is met.
     fileprivate var conditionKinds: [[PolicyIndex.Condition]] {
         var kinds: [[PolicyIndex.Condition]] = []
         if let ports { kinds.append(ports.map { .port($0) }) }
@@ -217,7 +217,7 @@ extension PolicyRule {
 }
 
 extension PolicyIndex.Condition {
-    /// This condition, and all that are met wherever it is.
+    /// This condition, and all wider conditions that it implies.
     fileprivate var covering: [PolicyIndex.Condition] {
         switch self {
         case .fromVersion(let version): version.covering.map { .fromVersion($0) }

@@ -1,15 +1,15 @@
-// Lossless merging of policies that were signed on hosts which hadn't heard from each other.
+// Lossless merging of policies that were signed concurrently, on hosts that couldn't communicate.
 //
 // Theory of operation
 //
-//   A lock or a revocation is stated, taken back, and maybe stated again. Its count of these turns tells which of two
-//   policies knows more of it, and an odd count that it stands. What was never taken back needs no count. So policies
-//   are joined by taking the greater count of each; in whatever order that is done, the outcome is the same.
+//   A lock or revocation can be added, withdrawn and added again. The number of these changes (turns) shows which of
+//   two policies has the later state, and an odd number means that the entry is active. An entry that was never
+//   withdrawn needs no count. Merging takes the greater count of each entry, so the order of merges doesn't matter.
 //
-//   Mode, rules, splits and what else a file says hold as a whole: those that were signed last.
+//   The mode, rules, splits and other settings of a policy file are merged as a unit: the last ones signed win.
 //
-//   A release that doesn't know the ledger signs the next policy with the ledger as it was; the epoch in it tells. Such
-//   a policy takes the place of those before it, as it always did.
+//   A release that doesn't know the ledger copies it unchanged into the next policy, which the ledger's epoch
+//   reveals. Such a policy simply replaces the earlier ones.
 
 import Identity
 import Primitives
@@ -17,7 +17,7 @@ import Primitives
 package struct PolicyLedger: Hashable, Sendable {
     package struct Turns: Hashable, Sendable {
         package var count: UInt64
-        /// For a lock: when its time is over, and its turns are forgotten. Nil for a revocation.
+        /// The expiry of a lock, after which its change count is discarded. Nil for a revocation.
         package var until: WallTime?
     }
 
@@ -25,7 +25,7 @@ package struct PolicyLedger: Hashable, Sendable {
     package var epoch: UInt64
     /// When the current rules were signed.
     package var rulesSince: WallTime
-    /// The turns of locks and revocations that were taken back at some time, by `PolicyDocument.id(of:)`.
+    /// The change counts of locks and revocations that have ever been withdrawn, keyed by `PolicyDocument.id(of:)`.
     package var turns: [[UInt8]: Turns] = [:]
 
     package init(epoch: UInt64, rulesSince: WallTime) {
@@ -35,12 +35,12 @@ package struct PolicyLedger: Hashable, Sendable {
 }
 
 extension PolicyDocument {
-    /// Whether its signer knew of ledgers.
+    /// Whether the policy has an up-to-date merge ledger, which shows that its signer's release supports ledgers.
     package var hasLedger: Bool { ledger?.epoch == epoch }
 
     package var rulesSince: WallTime { ledger?.rulesSince ?? issuedAt }
 
-    /// The same subject is revoked once, whatever the reasons.
+    /// Returns a revocation's ledger ID. It depends only on the subject, so revocations that differ in their reason are the same entry.
     private static func id(of revocation: PolicyRevocation) -> [UInt8] {
         Array(SHA256.hash(Array("revocation \(revocation.subject)".utf8)).prefix(16))
     }
@@ -49,7 +49,7 @@ extension PolicyDocument {
         Array(SHA256.hash(Array("lock \(lock.pattern) \(lock.until.milliseconds)".utf8)).prefix(16))
     }
 
-    /// All turns that the policy knows, including those of its current locks and revocations.
+    /// The change counts of all entries that the policy knows, including its current locks and revocations.
     private var turns: [[UInt8]: PolicyLedger.Turns] {
         var turns = ledger?.turns ?? [:]
         var named: Set<[UInt8]> = []
@@ -74,7 +74,7 @@ extension PolicyDocument {
             && freshnessKeys == other.freshnessKeys
     }
 
-    /// Whether nothing of an earlier policy is lost where this one takes its place.
+    /// Returns whether this policy can replace `earlier` without losing any of its changes.
     func covers(_ earlier: SignedPolicy) -> Bool {
         if settles.contains(earlier.head) { return true }
         let document = earlier.document
@@ -85,8 +85,8 @@ extension PolicyDocument {
         }
     }
 
-    /// Merges policies: every lock and revocation that none of them has taken back, and the rules that were signed
-    /// last. Nil where there are none.
+    /// Merges policies into one with all active locks and revocations and the most recently signed rules. Returns nil if there is
+    /// no valid policy.
     package static func joined(_ policies: [SignedPolicy]) -> PolicyDocument? {
         let ordered = policies.standing.sorted { left, right in
             let one = left.document
@@ -117,9 +117,10 @@ extension PolicyDocument {
         return joined
     }
 
-    /// Makes this the next policy after all that are held: what it doesn't name of them is taken back by it.
+    /// Makes this document the successor of all policies in `held`. Any of their locks and revocations that it omits count as
+    /// withdrawn.
     ///
-    /// - Parameter rulesSince: where the rules are others than before: now.
+    /// - Parameter rulesSince: the current time if the rules have changed, and otherwise nil.
     package mutating func follow(_ held: [SignedPolicy], rulesSince: WallTime?) {
         let former = PolicyDocument.joined(held)
         epoch = (held.map(\.document.epoch).max() ?? 0) + 1
@@ -130,7 +131,7 @@ extension PolicyDocument {
         ledger = next
         next.turns = turns.filter { $0.value.count > 1 && ($0.value.until ?? .latest) > issuedAt }
         ledger = next
-        // Earlier releases that hold any of these take this one in their place.
+        // List the replaced policies in `settles`, so that earlier releases that hold any of them accept this one instead.
         var heads = held.map(\.head)
         for head in held.standing.flatMap(\.document.settles).sorted(by: { $0.epoch > $1.epoch })
         where !heads.contains(head) {

@@ -1,25 +1,25 @@
-// Messages that spread a policy between two parties: sidecars inside their session, a sidecar and its node, nodes of
-// two hosts, and `mesh policy apply` and a node.
+// The messages that distribute a policy: between sidecars in their session, between a sidecar and its node, between nodes, and
+// from `mesh policy apply` to a node.
 //
-// Each states its head; the side with the older one asks for the newer, part by part, since a policy may be larger than
-// a record. A request is answered by several parts, so that a long policy takes few turns.
+// Each side reports its policy head (epoch and hash). The side with the older one requests the newer policy in parts, because a
+// policy may be larger than a record. Each request is answered with several parts, so that a large policy needs few round trips.
 
 import Identity
 import Primitives
 
 package enum PolicyMessage: Hashable, Sendable {
-    /// The sender's head. Inside a session a frame of its own says it.
+    /// The sender's current policy head. In a sidecar session, a dedicated HEAD frame carries it instead.
     case head(PolicyHead)
-    /// The policy of this head, from this byte on.
+    /// Requests the policy with this head, starting at the byte `offset`.
     case request(PolicyHead, offset: UInt32)
     case part(PolicyPart)
-    /// A `FreshnessBeacon`, as signed.
+    /// A signed, encoded `FreshnessBeacon`.
     case beacon([UInt8])
     /// A message of a later version; to be skipped.
     case unknown(kind: UInt64)
 }
 
-/// Some bytes of a signed policy.
+/// A chunk of a signed policy that is being transferred.
 package struct PolicyPart: Hashable, Sendable {
     package var head: PolicyHead
     package var offset: UInt32
@@ -75,15 +75,15 @@ extension PolicyPart {
 }
 
 extension Limits {
-    /// Bytes of a policy, in one message of a session or to a node.
+    /// The maximum number of policy bytes in one message between sidecars or to a node.
     package static let policyPartBytesMaximum = 32 << 10
-    /// The same limit between nodes, whose records are small.
+    /// The maximum number of policy bytes in one message between nodes, whose records are small.
     package static let policyPartBytesBetweenNodes = 3 << 10
-    /// Parts that answer one request.
+    /// The maximum number of policy parts sent in response to one request.
     package static let policyPartsOfRequest = 8
-    /// How long the answer to a request may take, and a whole policy.
+    /// The timeouts for the response to one policy request, and for a whole policy transfer.
     package static let policyRequestDuration = MonotonicTime.Duration.seconds(2)
     package static let policyTransferDuration = MonotonicTime.Duration.seconds(20)
-    /// Heads that were refused, and aren't asked for again.
+    /// The maximum number of rejected policy heads that are remembered, so that they aren't requested again.
     package static let policyRefusedMaximum = 16
 }

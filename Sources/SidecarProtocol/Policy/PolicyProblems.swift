@@ -1,6 +1,6 @@
-// A mistake that is refused when a policy is written: rules that can never match, or never count.
+// A mistake for which a policy is rejected at signing, such as a rule that can never match or never take effect.
 //
-// A reader takes such a policy nevertheless, since none of it does harm; whoever signs one is told.
+// Readers still accept such a policy, because these mistakes are harmless; only the signer is notified.
 
 import Identity
 import Primitives
@@ -8,22 +8,22 @@ import Workloads
 
 package struct PolicyProblem: Hashable, Sendable, CustomStringConvertible {
     package enum Kind: Hashable, Sendable {
-        /// A list that names nothing: `ports: []`.
+        /// A list in the rule is empty, as in `ports: []`.
         case emptyList(String)
-        /// The window ends before, or as, it begins.
+        /// The rule's time window is empty, because its end isn't after its start.
         case emptyWindow
-        /// The window, or lock, was over when the policy was issued.
+        /// The time window or lock had already expired when the policy was issued.
         case alreadyOver
-        /// The same as an earlier rule, at this index.
+        /// The rule duplicates the earlier rule at this index.
         case duplicate(of: Int)
-        /// An allow rule of which a deny rule, at this index, takes away everything.
+        /// The allow rule is completely overridden by the deny rule at this index.
         case covered(by: Int)
-        /// A signed label that is stated and can't be: names and values have 1 to 63, and 0 to 63 bytes.
+        /// The named field is invalid, such as a label whose name isn't 1 to 63 bytes long or whose value exceeds 63 bytes.
         case impossible(String)
     }
 
     package var kind: Kind
-    /// `allow[2] "web"`, `locks[0]`.
+    /// The location of the mistake in the policy, such as `allow[2] "web"` or `locks[0]`.
     package var location: String
 
     package init(_ kind: Kind, in location: String) {
@@ -93,7 +93,8 @@ extension PolicyDocument {
 }
 
 extension PolicyRule {
-    /// As decisions and problems name it: `deny[3] "no-batch"`, by its place among all rules.
+    /// Returns the rule's name in decisions and problems, such as `deny[3] "no-batch"`. `index` is its position among all rules
+    /// of its kind.
     func location(_ index: Int) -> String {
         "\(kind == .flows ? "" : kind.rawValue + " ")\(action.name)[\(index)] \"\(name)\""
     }
@@ -120,7 +121,7 @@ extension PolicyRule {
         return problems
     }
 
-    /// The rule with its lists in order, so that two rules which say the same are equal.
+    /// The rule with its lists sorted and deduplicated, so that equivalent rules compare equal.
     fileprivate var ordered: PolicyRule {
         var rule = self
         rule.ports = ports.map { Array(Set($0)).sorted() }
@@ -132,8 +133,8 @@ extension PolicyRule {
         return rule
     }
 
-    /// Whether this rule matches every flow that `other` matches, at every time. Of versions, only equal texts count: a
-    /// policy that is in force has to stay one that can be signed again.
+    /// Returns whether this rule matches every flow that `other` matches, at all times. Versions are compared as exact strings,
+    /// so that a policy already in force can still be signed again.
     func covers(_ other: PolicyRule) -> Bool {
         guard from.covers(other.from), to.covers(other.to), window.covers(other.window),
             self.protocol == nil || self.protocol == other.protocol
@@ -143,7 +144,7 @@ extension PolicyRule {
             && (channels?.contains("*") == true || PolicyRule.covers(channels, other.channels))
     }
 
-    /// Nil stands for anything.
+    /// Returns whether `wider` contains all of `narrower`. Nil means any value.
     fileprivate static func covers<Value: Equatable>(_ wider: [Value]?, _ narrower: [Value]?) -> Bool {
         guard let wider else { return true }
         return narrower?.allSatisfy { wider.contains($0) } ?? false
@@ -167,7 +168,7 @@ extension PolicyRule.Party {
             PolicyRule.covers(versions, other.versions)
         else { return false }
         if executables == nil { return true }
-        // A digest that only the workload states is believed by the wider rule too, or there is none.
+        // If the narrower rule accepts a self-reported executable digest, the wider rule must accept one too.
         return PolicyRule.covers(executables, other.executables)
             && (believesOwnWord || !other.believesOwnWord)
     }

@@ -1,4 +1,4 @@
-// A rule as canonical CBOR: a map with unsigned keys, of which none may be unknown.
+// Encodes a rule as canonical CBOR: a map with unsigned keys. Unknown keys are rejected.
 
 import Identity
 import Primitives
@@ -26,7 +26,7 @@ extension PolicyRule {
         return fields.item.encoded()
     }
 
-    /// All but the name: two rules that agree in it say the same.
+    /// The rule's encoded fields except its name. Two rules with equal conditions are equivalent.
     var conditions: CBORFields {
         var fields = CBORFields()
         fields[Key.action] = .unsigned(action.rawValue)
@@ -45,6 +45,8 @@ extension PolicyRule {
         return fields
     }
 
+    /// Decodes a rule from canonical CBOR.
+    ///
     /// - Parameter kind: the kind of the list that contains the rule.
     init(canonical bytes: [UInt8], kind: Kind = .flows) throws(PolicyError) {
         let lastKey: UInt64 =
@@ -90,7 +92,7 @@ extension PolicyRule {
             start: UInt16(daily.unsigned(0, below: 1440)), end: UInt16(daily.unsigned(1, in: 0...1440)))
     }
 
-    /// The first field past its limit.
+    /// The name of the first field that is invalid or exceeds its limit, or nil if there is none.
     var impossibleField: String? {
         if !(1...Limits.policyNameBytesMaximum).contains(name.utf8.count) { return "name" }
         if (ports?.count ?? 0) > Limits.policyPortsMaximum { return "ports" }
@@ -178,10 +180,10 @@ extension PolicyRule.Party {
     }
 }
 
-// MARK: - Reading what policies share
+// MARK: - Shared decoding support
 
 extension CBORFields {
-    /// A map of which every key is known.
+    /// Decodes a CBOR map, and throws if it has a key outside `keys`.
     init(policy bytes: [UInt8], of structure: String, keys: ClosedRange<UInt64>) throws(PolicyError) {
         do { try self.init(try CBOR(canonical: bytes), of: structure) } catch { throw PolicyError(error) }
         for pair in pairs {
@@ -196,7 +198,7 @@ extension CBORFields {
 }
 
 extension IdentityPattern {
-    /// As `description` writes it: `namespace/name`, each perhaps `*`.
+    /// Parses a pattern in exactly the form that `description` produces: `namespace/name`, where either part may be `*`.
     init?(written text: String) {
         guard let pattern = try? IdentityPattern(parsing: text, namespace: "", trustDomain: nil),
             pattern.description == text

@@ -12,22 +12,22 @@ package struct PolicyRule: Hashable, Sendable {
         package var name: String { self == .allow ? "allow" : "deny" }
     }
 
-    /// A policy keeps each kind in its own list, which the releases that don't know the kind skip.
+    /// The subject of a rule. A policy stores each kind in its own list, so that releases that don't know a kind can skip it.
     package enum Kind: String, CaseIterable, Sendable {
         case flows, channels, requests
     }
 
     /// The conditions on one end of a flow. All must hold.
     package struct Party: Hashable, Sendable {
-        /// The name must match one of these; a whole namespace is `namespace/*`, everybody `*/*`.
+        /// The patterns of which the workload's name must match one. `namespace/*` matches a whole namespace, and `*/*` any workload.
         package var patterns: [IdentityPattern]
         /// The certificate must have all of these labels.
         package var labels: [String: String] = [:]
-        /// The version must match one of these, as a `VersionPrefix`; nil: any.
+        /// The version prefixes of which the workload's version must match one, or nil for any version. See `VersionPrefix`.
         package var versions: [String]?
-        /// SHA-256 of the executable, one of these; nil: any.
+        /// The SHA-256 digests of which the workload's executable must match one, or nil for any executable.
         package var executables: [[UInt8]]?
-        /// `self`: a digest that only the workload's own sidecar has stated matches too.
+        /// Whether a digest reported only by the workload's own sidecar also matches. Written as `self` in a policy file.
         package var believesOwnWord = false
 
         package init(_ patterns: [IdentityPattern]) { self.patterns = patterns }
@@ -35,9 +35,10 @@ package struct PolicyRule: Hashable, Sendable {
         package static let anyone = Party([IdentityPattern(namespace: .any, name: .any)])
     }
 
-    /// When a rule holds, by UTC. All of what is stated must hold.
+    /// The times, in UTC, at which a rule applies. All of the given conditions must be met.
     package struct Window: Hashable, Sendable {
-        /// Minutes after midnight: from `start`, until before `end`; over midnight where that is earlier.
+        /// A daily period in minutes after midnight, from `start` up to but excluding `end`. It wraps past midnight if `end` is
+        /// earlier than `start`.
         package struct Daily: Hashable, Sendable {
             package var start: UInt16
             package var end: UInt16
@@ -62,19 +63,19 @@ package struct PolicyRule: Hashable, Sendable {
     }
 
     package var action: Action
-    /// For people; records print it.
+    /// The rule's human-readable name, which appears in flow records.
     package var name: String
     package var from: Party
     package var to: Party
-    /// The port must be one of these; nil: any.
+    /// The destination ports that the rule matches, or nil for any port.
     package var ports: [UInt16]?
     package var `protocol`: FlowProtocol?
-    /// The callee's certificate grants one of these; nil: any.
+    /// The topics of which the callee's certificate must grant one, or nil for no such condition.
     package var topics: [String]?
-    /// Only messages on one of these, from `from` to subscribers in `to`; patterns as Redis has them. Such a rule has
-    /// neither ports nor topics. Nil in all that are about flows.
+    /// The Redis-style channel patterns to which the rule is limited, for messages from `from` to subscribers in `to`. Such a
+    /// rule has no ports or topics. Nil in other kinds of rules.
     package var channels: [String]?
-    /// Only these requests, at HTTP ports. Nil in rules about whole flows.
+    /// The HTTP requests to which the rule is limited. Nil in other kinds of rules.
     package var requests: [RequestRule]?
     package var window = Window.always
 
@@ -97,14 +98,14 @@ package struct PolicySubject: Hashable, Sendable {
     package var topics: [String] = []
     package var instance: InstanceID?
     package var issuerKeyID: [UInt8] = []
-    /// Set for a workload on a guest.
+    /// The ID of the guest token, if the workload runs in a guest container.
     package var guestTokenID: [UInt8]?
     package var serial: UInt64?
 
-    /// A subject of which only the name is known.
+    /// Creates a subject of which only the workload name is known.
     package init(_ workload: WorkloadName) { self.workload = workload }
 
-    /// Nil for a certificate that isn't a workload's.
+    /// Creates a subject from a certificate, or returns nil if it isn't a workload's certificate.
     package init?(_ certificate: Certificate, issuer: Certificate? = nil) {
         guard let workload = certificate.identity?.workload else { return nil }
         self.workload = workload
@@ -119,18 +120,19 @@ package struct PolicySubject: Hashable, Sendable {
     }
 }
 
-/// The flow or channel that a policy is asked about.
+/// A query to the policy: the flow or channel to be authorized.
 package struct PolicyQuestion: Hashable, Sendable {
     package var from: PolicySubject
     package var to: PolicySubject
     package var port: ServicePort
-    /// Set for a question about channels.
+    /// The channel to authorize, or nil if the query is about a flow.
     package var channel: Channel?
-    /// Other names of the same flow: what a rule denies to one of them is denied, and a rule that allows one is enough.
+    /// Alternative descriptions of the same flow. A rule that denies any of them denies the flow, and a rule that allows one of
+    /// them is sufficient.
     package var beside: [PolicyQuestion] = []
-    /// Whether a rule that allows this name, as one of `beside`, counts. A denial always does.
+    /// Whether allow rules apply to this query when it is an alternative in `beside`. Deny rules always apply.
     package var mayAllow = true
-    /// Whether the callee checks each request of the flow; nil if that is unknown here, and left to the callee.
+    /// Whether the callee authorizes each HTTP request of the flow. Nil if this end doesn't know, and leaves the check to the callee.
     package var isInspected: Bool?
 
     package enum Channel: Hashable, Sendable {
@@ -150,14 +152,15 @@ package struct PolicyQuestion: Hashable, Sendable {
 // MARK: - Matching
 
 extension PolicyRule {
-    /// Whether the rule concerns the flow, at whatever time.
+    /// Returns whether the rule matches the flow, ignoring its time window.
     package func concerns(_ question: PolicyQuestion) -> Bool {
         from.patterns.contains { $0.matches(question.from.workload) }
             && to.patterns.contains { $0.matches(question.to.workload) }
             && holdsBesidesNames(question)
     }
 
-    /// `concerns`, where the index has compared the names already.
+    /// Returns whether the rule's conditions other than workload names and time match the flow. The index has already compared
+    /// the names.
     func holdsBesidesNames(_ question: PolicyQuestion) -> Bool {
         if let ports, !ports.contains(question.port.port) { return false }
         if let wanted = self.protocol, wanted != question.port.protocol { return false }
@@ -172,7 +175,7 @@ extension PolicyRule {
     private func covers(_ channel: PolicyQuestion.Channel?, by patterns: [String]) -> Bool {
         switch channel {
         case nil: false
-        // Denying one channel leaves the others allowed.
+        // For the question whether any channel is allowed, a deny rule matches only if it covers all channels.
         case .any: action == .allow || patterns.contains("*")
         case .named(let name): patterns.contains { GlobPattern(Array($0.utf8)).matches(name) }
         }
@@ -180,7 +183,7 @@ extension PolicyRule {
 }
 
 extension PolicyRule.Party {
-    /// Everything but the patterns.
+    /// Returns whether the subject meets the label, version and executable conditions. Name patterns aren't checked.
     fileprivate func holds(for subject: PolicySubject) -> Bool {
         for (name, value) in labels where subject.labels[name] != value { return false }
         if let versions {
@@ -217,12 +220,12 @@ extension WallTime {
     static let millisecondsOfMinute: Int64 = 60_000
     static let millisecondsOfDay: Int64 = 86_400_000
 
-    /// 0 to 1,439, by UTC.
+    /// The minute of the day in UTC, from 0 to 1,439.
     var minuteOfDay: UInt16 {
         UInt16(millisecondOfDay / WallTime.millisecondsOfMinute)
     }
 
-    /// Since the last midnight by UTC, before 1970 too.
+    /// The milliseconds since the last midnight in UTC. Never negative, even for times before 1970.
     var millisecondOfDay: Int64 {
         let rest = milliseconds % WallTime.millisecondsOfDay
         return rest < 0 ? rest + WallTime.millisecondsOfDay : rest

@@ -1,44 +1,47 @@
-// The policies that a sidecar, a node or an issuer holds, and what may take their place.
+// The policies that a sidecar, node or issuer holds, and the rules for replacing them.
 //
 // Theory of operation
 //
-//   A policy of a higher epoch takes the place of those whose locks, revocations and rules it knows (PolicyLedger). One
-//   that was signed without them, on a host that hadn't heard of them, stands beside them: the strictest verdict of all
-//   holds, and the next policy that anybody signs joins them.
+//   A policy of a higher epoch replaces those whose locks, revocations and rules it incorporates (`PolicyLedger`). A
+//   policy that was signed without knowledge of them is held alongside them. The strictest verdict of all then
+//   applies, until the next signed policy merges them.
 //
-//   Between policies of releases without ledgers a higher epoch replaces a lower one, and nothing else does. A second one
-//   of the same epoch means that somebody signed two: both are kept, and from then on nothing is taken but a policy that
-//   names both among the heads that it settles.
+//   Among policies from releases without ledgers, only a higher epoch replaces a lower one. Two of the same epoch
+//   conflict: both are kept, and only a policy that lists both in `settles` is accepted afterwards.
 //
-//   What is held decides first: a policy signed by a revoked key isn't taken, and one that revokes the key of another ends
-//   that one. An ended policy of a higher epoch stays, since certificates name its head, and says nothing any more. Policies
-//   of other keys that it had replaced come back, so that a removed manager takes nobody else's revocations with it.
+//   Stored policies take precedence: a policy signed with a key that they revoke is rejected. A new policy that revokes
+//   the key of a stored one invalidates it. An invalidated policy of a higher epoch is retained without effect, because
+//   certificates refer to its head. The policies of other keys that it had replaced are restored, so that removing a
+//   manager doesn't discard other managers' revocations.
 
 import Identity
 import Primitives
 
 package struct PolicyStore: Sendable {
     package enum Change: Hashable, Sendable {
-        /// The highest policy from now on; others may stand beside it.
+        /// The policy is now the one with the highest epoch. Others may remain in force alongside it.
         case adopted
         /// The policy is in force beside those already held.
         case conflict
-        /// Held already, or nothing new.
+        /// The policy is already stored, or is superseded by a stored one.
         case known
     }
 
     package let domain: TrustDomainID
-    /// The highest epoch first, and of one epoch the one that came first.
+    /// The stored policies, by descending epoch. Policies of the same epoch are in order of arrival.
     package private(set) var policies: [SignedPolicy] = []
-    /// Heads of policies that came, and that others cover.
+    /// The heads of received policies that were already superseded by a stored one.
     private var outdated: [PolicyHead] = []
-    /// The last policy of each key that one of another key has replaced, the newest last.
+    /// For each signing key, its last policy that was replaced by another key's. The newest is last.
     package private(set) var replaced: [SignedPolicy] = []
     private let keepsReplaced: Bool
-    /// How often a policy has ended another one by revoking its key.
+    /// The number of times that a new policy has invalidated a stored one by revoking its key.
     private(set) var endings = 0
 
-    /// - Parameter keepsReplaced: nodes do; sidecars get such policies from them again.
+    /// Creates an empty store.
+    ///
+    /// - Parameter keepsReplaced: whether to retain replaced policies so that they can be restored. Nodes do; sidecars fetch such
+    ///   policies from their node again.
     package init(domain: TrustDomainID, keepsReplaced: Bool = false) {
         self.domain = domain
         self.keepsReplaced = keepsReplaced
@@ -46,15 +49,15 @@ package struct PolicyStore: Sendable {
 
     package var current: SignedPolicy? { policies.first }
 
-    /// The highest policy whose key isn't revoked.
+    /// The policy with the highest epoch whose signing key isn't revoked.
     package var leading: SignedPolicy? { policies.standing.first }
 
-    /// Concurrent policies that stand beside the current one.
+    /// The concurrent policies that are stored alongside the current one.
     package var rivals: ArraySlice<SignedPolicy> { policies.dropFirst() }
 
     package var rival: SignedPolicy? { rivals.first }
 
-    /// Epoch 0 before any policy.
+    /// The head (epoch and hash) of the current policy, or the initial head with epoch 0 if there is none.
     package var head: PolicyHead { current?.head ?? .initial(of: domain) }
 
     /// The heads of all held policies; several if they are concurrent.
@@ -64,7 +67,8 @@ package struct PolicyStore: Sendable {
 
     package func policy(of head: PolicyHead) -> SignedPolicy? { policies.first { $0.head == head } }
 
-    /// Whether a policy with this head would be new. One that settles a conflict has a higher epoch.
+    /// Returns whether the policy with this head would be new, and so should be fetched. A policy that resolves a conflict has a
+    /// higher epoch.
     package func wants(_ head: PolicyHead) -> Bool {
         if head.epoch == 0 || heads.contains(head) { return false }
         if head.epoch > self.head.epoch { return true }
@@ -75,7 +79,7 @@ package struct PolicyStore: Sendable {
             && !policies.standing.contains { $0.document.settles.contains(head) }
     }
 
-    /// Adopts a policy that `bundle` verifies.
+    /// Verifies a policy against `bundle` and stores it, unless it is already known or superseded.
     package mutating func take(
         _ policy: SignedPolicy, bundle: TrustBundle
     ) throws(PolicyError) -> Change {
@@ -99,7 +103,7 @@ package struct PolicyStore: Sendable {
         return head == policy.head ? .adopted : .conflict
     }
 
-    /// Takes over one of `replaced`, as an earlier node has left it.
+    /// Restores an entry of `replaced` that an earlier node process saved.
     package mutating func recall(replaced policy: SignedPolicy, bundle: TrustBundle) {
         if (try? bundle.verify(policy)) != nil { remember(policy) }
     }
@@ -117,7 +121,7 @@ package struct PolicyStore: Sendable {
         policies.removeAll { held in leaving.contains { $0.head == held.head } }
         policies.insert(policy, at: policies.firstIndex { $0.document.epoch < epoch } ?? policies.count)
         for held in leaving where policy.revokedKey(of: held) == nil { remember(held) }
-        // A release without ledgers takes things back without a trace.
+        // Discard all replaced policies if the new one has no ledger, because its release withdraws entries without recording that.
         replaced.removeAll { !policy.document.hasLedger || $0.hasKey(of: policy) }
     }
 
@@ -150,17 +154,17 @@ package struct PolicyStore: Sendable {
         return .adopted
     }
 
-    /// Whether `next`, of a higher epoch, takes the place of `earlier`, which is held.
+    /// Returns whether `next`, which has a higher epoch, replaces the stored policy `earlier`.
     private func replaces(_ next: SignedPolicy, _ earlier: SignedPolicy) -> Bool {
         if next.knows(earlier) { return true }
-        // A policy of an earlier release replaces the highest that there was.
+        // A policy from a release without ledgers replaces the stored policy that has the highest epoch.
         return !next.document.hasLedger
             && policies.count { $0.document.epoch >= earlier.document.epoch } == 1
     }
 }
 
 extension SignedPolicy {
-    /// Whether nothing is lost where this one, of a higher epoch, stands in the place of another.
+    /// Returns whether this policy, of a higher epoch, can replace `earlier` without losing anything.
     fileprivate func knows(_ earlier: SignedPolicy) -> Bool {
         if revokedKey(of: earlier) != nil { return true }
         if document.hasLedger { return document.covers(earlier) }
@@ -171,7 +175,7 @@ extension SignedPolicy {
         certificate.signingKey == other.certificate.signingKey
     }
 
-    /// The key id by which this policy revokes the key of another; nil where it doesn't.
+    /// Returns the key ID by which this policy revokes the signing key of `other`, or nil if it doesn't.
     fileprivate func revokedKey(of other: SignedPolicy) -> [UInt8]? {
         let ids = other.certificate.revocableKeyIDs
         return ids.first { keyID in document.revocations.contains { $0.subject == .issuer(keyID: keyID) } }
@@ -179,7 +183,7 @@ extension SignedPolicy {
 }
 
 extension [SignedPolicy] {
-    /// The policies that count: no other policy that counts revokes their keys.
+    /// The valid policies: those whose signing key isn't revoked by another valid policy.
     package var standing: [SignedPolicy] {
         count < 2 ? self : filter { !isEnded($0, besides: [$0.head]) }
     }

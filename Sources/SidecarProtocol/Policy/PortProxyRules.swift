@@ -1,5 +1,5 @@
-// The rules for outside clients: a value that the sidecar's port proxy decides by on a thread of its own, for each
-// connection and again whenever it changes.
+// The admission rules for outside clients. The sidecar's port proxy evaluates them on its own thread, for each new connection and
+// again whenever they change.
 
 import Identity
 import Primitives
@@ -10,7 +10,7 @@ package struct PortProxyRules: Hashable, Sendable {
     package struct Entry: Hashable, Sendable {
         package var publication: Publication
         package var decision: Decision
-        /// Where the port leads, if not to this workload.
+        /// The workload and port to which the published port forwards, or nil if it leads to this workload.
         package var way: PortTarget?
 
         package init(publication: Publication, decision: Decision, way: PortTarget? = nil) {
@@ -32,12 +32,13 @@ package struct PortProxyRules: Hashable, Sendable {
         self.ownV6 = ownV6
     }
 
-    /// Where clients go on from a port of this workload, if they are for another one.
+    /// Returns the target to which a port of this workload forwards its clients, or nil if they are for this workload itself.
     package func way(of port: ServicePort) -> PortTarget? {
         entries.lazy.filter { $0.publication.callee == nil }.compactMap(\.way).first { $0.port == port }
     }
 
-    /// Whether a client may use a line that leads to a callee, now that the lines may have changed.
+    /// Decides whether a client may use a `publish` entry that forwards to a callee. The entry is looked up again, because the
+    /// list may have changed.
     package func decision(_ line: Publication, client: IPAddress) -> Decision {
         let index = entries.firstIndex {
             $0.publication.hasSocket(of: line) && $0.publication.callee == line.callee
@@ -46,7 +47,7 @@ package struct PortProxyRules: Hashable, Sendable {
         return index.map { decision($0, client: client) } ?? .unpublished
     }
 
-    /// Whether a client may come in by the line that a socket was opened for.
+    /// Decides whether a client may connect through the `publish` entry at `index`.
     package func decision(_ index: Int, client: IPAddress) -> Decision {
         let entry = entries[index]
         guard entry.decision.isAllowed, !entry.publication.from.isEmpty else { return entry.decision }
@@ -58,7 +59,7 @@ package struct PortProxyRules: Hashable, Sendable {
 }
 
 extension Decision {
-    /// The decision for clients of a port that a reload has taken away.
+    /// The denial for clients of a port that a configuration reload has unpublished.
     package static let unpublished = Decision.deny("published no more")
 }
 
@@ -79,7 +80,7 @@ package struct PortProxyReport: Hashable, Sendable {
     package var sent: UInt64
     package var received: UInt64
     package var milliseconds: UInt64
-    /// The workload whose port it is; nil for this one.
+    /// The workload that owns the port, or nil if it is this workload.
     package var callee: WorkloadName?
 
     package init(
@@ -98,8 +99,8 @@ package struct PortProxyReport: Hashable, Sendable {
 }
 
 extension PolicyQuestion {
-    /// The question about a flow inside the mesh. A flow from a gateway, from the server of sites, or from the callee's own port proxy, comes from outside,
-    /// too.
+    /// Returns the policy query for a flow inside the mesh. A flow from a gateway, the sites server or the callee's own port
+    /// relay is also checked as coming from outside.
     package static func flow(
         from: PolicySubject, to: PolicySubject, _ port: ServicePort, isInspected: Bool? = nil
     ) -> PolicyQuestion {
@@ -108,7 +109,8 @@ extension PolicyQuestion {
         guard from.workload.isOfMesh else { return question }
         let outside: PolicySubject = .outside
         if from.workload == .sites {
-            // A rule that lets outside clients at a workload's published ports has never opened its sites.
+            // Only deny rules for outside clients apply here, because a rule that allows them at a workload's published ports
+            // doesn't open its sites.
             var clients = PolicyQuestion(from: outside, to: to, port: port)
             clients.mayAllow = false
             question.beside = [clients]
@@ -122,7 +124,8 @@ extension PolicyQuestion {
         return question
     }
 
-    /// The question about clients from outside, at a line of `publish`: whom they are for, and which workload lets them in.
+    /// Returns the policy query for outside clients at a `publish` entry. It covers both the target workload and the workload
+    /// that admits the clients.
     package static func entry(
         _ publication: Publication, of configuration: WorkloadConfiguration, _ own: PolicySubject
     ) -> PolicyQuestion? {
@@ -134,7 +137,7 @@ extension PolicyQuestion {
         guard let way = configuration.way(of: publication) else { return entry }
         var question = PolicyQuestion(
             from: outside, to: PolicySubject(way.callee), port: ServicePort(way.target, port.protocol))
-        // Rules that name a port proxy hold for the gateway that has taken its place.
+        // Rules that name a workload's port relay also apply to the gateway that has replaced it.
         let portRelay = PolicyQuestion(from: outside, to: PolicySubject(way.callee.portRelay), port: port)
         question.beside = [own.workload == .gateway ? portRelay : entry]
         return question
@@ -142,8 +145,8 @@ extension PolicyQuestion {
 }
 
 extension Authorizer {
-    /// Whether clients from outside may come in by a line of `publish`. A policy knows them as `outside/clients`, and is
-    /// asked about the workload that they are for, and about the one that lets them in.
+    /// Decides whether outside clients may connect through a `publish` entry. The policy sees them as `outside/clients`, and is
+    /// checked for both the target workload and the one that admits them.
     package func mayEnter(_ publication: Publication, _ index: Int, at now: Now) -> Decision {
         guard let standing else { return .deny("no certificate of one's own yet", .expiry) }
         guard now.wall < standing.notAfter else { return .deny("own certificate has ended", .expiry) }
@@ -156,8 +159,8 @@ extension Authorizer {
         return decide(question, onTopOf: named, at: now)
     }
 
-    /// The policy's refusal, if any, to forward an outside client to an instance that has stated this about its port. The
-    /// policy's request rules for outside clients hold only if that instance inspects requests, and knows their origin.
+    /// Returns the policy's denial, if any, of forwarding an outside client to an instance that reported `port`. The policy's
+    /// request rules for outside clients can be enforced only if that instance inspects requests and knows their origin.
     package func refusal(toForward line: Publication, to port: Verdicts.Port, at now: Now) -> Decision? {
         guard policy != nil, port.http == nil || !port.knowsOrigins, let standing,
             var question = PolicyQuestion.entry(line, of: configuration, standing.subject)
@@ -170,6 +173,6 @@ extension Authorizer {
 }
 
 extension PolicySubject {
-    /// Everybody outside the mesh, as the rules of a policy name them.
+    /// The subject that represents all clients outside the mesh in policy rules.
     package static let outside: PolicySubject = PolicySubject(.outsideClients)
 }

@@ -1,8 +1,8 @@
 import Primitives
 
-/// A parsed and indexed policy. That work is slow for many rules, and needs only the policy's bytes.
+/// A parsed and indexed policy. Creating one is slow for many rules, but needs only the policy's bytes.
 ///
-/// 100,000 rules measured 1.3 s to read and 0.5 s to index, in which an event loop would move nothing.
+/// 100,000 rules took 1.3 s to parse and 0.5 s to index, which would stall an event loop.
 package struct ReadPolicy: Sendable {
     @Boxed package private(set) var signed: SignedPolicy
     @Boxed package private(set) var compiled: CompiledPolicy
@@ -15,6 +15,6 @@ package struct ReadPolicy: Sendable {
 }
 
 extension Limits {
-    /// A policy of more bytes is read beside the event loop.
+    /// The maximum size of a policy that is parsed on the event loop. Larger ones are parsed in the background.
     package static let policyReadAtOnceBytesMaximum = 32 << 10
 }

@@ -1,20 +1,20 @@
-// A policy with its signature and the certificate of the key that made it.
+// A policy with its signature and the signing key's certificate.
 //
 //     [ [body, signature], certificate ]     both parts as byte strings
 //
-// The certificate is of the kind `policy`: a root has signed it, it names no subject, and all it allows is
-// to sign policies of its domain.
+// The certificate is of the kind `policy`: it is signed by a root, has no subject, and permits only signing policies of its domain.
 
 import Identity
 import Primitives
 
-/// A value is only well formed: `TrustBundle.verify` decides whether to trust it.
+/// A well-formed signed policy. It isn't trusted until `TrustBundle.verify` has accepted it.
 package struct SignedPolicy: Sendable, Hashable {
     package let document: PolicyDocument
     package let certificate: Certificate
-    /// Canonical; at most `Limits.policyBytesMaximum`.
+    /// The canonical encoding, of at most `Limits.policyBytesMaximum` bytes.
     package let encoded: [UInt8]
-    /// The epoch, and the SHA-256 of body and signature. The certificate may be replaced by a renewed one.
+    /// The policy's identifier: its epoch, and the SHA-256 of body and signature. The certificate is excluded, so that it can be
+    /// replaced by a renewed one.
     package let head: PolicyHead
 
     package init(canonical bytes: [UInt8]) throws(PolicyError) {
@@ -39,7 +39,7 @@ package struct SignedPolicy: Sendable, Hashable {
         encoded = bytes
     }
 
-    /// Whether the certificate's key has signed it.
+    /// Whether the policy's signature is valid for the attached certificate's key.
     fileprivate var isSigned: Bool {
         guard let bytes = try? CBORFields(array: CBOR(canonical: encoded)).bytes(0),
             let signed = try? SignedBytes(canonical: bytes)
@@ -55,9 +55,9 @@ package struct SignedPolicy: Sendable, Hashable {
 }
 
 extension PolicyDocument {
-    /// Signs the policy. Refuses one whose rules can't be meant, and one that no reader would take.
+    /// Signs the policy. Throws if its rules contain evident mistakes, or if readers would reject it.
     ///
-    /// - Parameter certificate: the policy key's.
+    /// - Parameter certificate: the certificate of the policy key.
     package func signed(
         by key: SigningKeyPair, certificate: Certificate
     ) throws(PolicyError) -> SignedPolicy {
@@ -67,7 +67,7 @@ extension PolicyDocument {
         return try sealed(by: key, certificate: certificate)
     }
 
-    /// Signs without checking the rules; for tests of readers.
+    /// Signs the policy without checking its rules. Tests use this to exercise readers.
     package func sealed(
         by key: SigningKeyPair, certificate: Certificate
     ) throws(PolicyError) -> SignedPolicy {
@@ -80,12 +80,11 @@ extension PolicyDocument {
 // MARK: - Verifying
 
 extension TrustBundle {
-    /// Whether the domain trusts this policy.
+    /// Throws unless the domain trusts this policy.
     ///
-    /// The key's certificate must have been valid when the policy was issued: what was in force stays so
-    /// after the certificate has ended, since a revocation mustn't end with it.
-    /// Nor is one refused for coming from the future: a clock that was set back must not keep a revocation
-    /// out.
+    /// The key's certificate must have been valid when the policy was issued. The policy stays valid after the certificate
+    /// expires, because its revocations must outlast it. An issue time in the future is accepted too, so that setting a clock
+    /// back can't block a revocation.
     package func verify(_ policy: SignedPolicy) throws(PolicyError) {
         let document = policy.document
         let certificate = policy.certificate
@@ -107,7 +106,7 @@ extension TrustBundle {
         }
     }
 
-    /// The same for whoever publishes it, whose clock is checked too.
+    /// Verifies a policy that is being published, and also rejects an issue time in the future.
     package func verify(_ policy: SignedPolicy, at now: WallTime) throws(PolicyError) {
         try verify(policy)
         let issuedAt = policy.document.issuedAt

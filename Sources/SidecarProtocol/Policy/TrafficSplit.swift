@@ -1,6 +1,6 @@
-// Shares of a workload's versions: an order for all callers of a domain, which the signed policy carries.
+// The traffic weights of a workload's versions, which the signed policy sets for all callers in the domain.
 //
-// It permits and denies nothing. Readers who don't know the field pass over it, and go on as without one.
+// A split neither allows nor denies anything. Readers that don't know the field ignore it and behave as if there were no split.
 
 import Identity
 import Primitives
@@ -8,9 +8,9 @@ import Workloads
 
 package struct TrafficSplit: Hashable, Sendable {
     package struct Share: Hashable, Sendable {
-        /// As it was written; it covers what `VersionPrefix` says.
+        /// The version prefix as written. `VersionPrefix` defines which versions it matches.
         package var version: String
-        /// Relative to the sum of all weights.
+        /// The version's weight, relative to the sum of all weights.
         package var weight: UInt32
 
         package init(_ version: String, _ weight: UInt32) {
@@ -21,7 +21,7 @@ package struct TrafficSplit: Hashable, Sendable {
 
     package var workload: WorkloadName
     package var shares: [Share]
-    /// When the shares were given; what callers did before isn't counted.
+    /// The time at which the weights were set. Earlier traffic isn't counted toward them.
     package var since: WallTime
 
     package init(_ workload: WorkloadName, _ shares: [Share], since: WallTime) {
@@ -47,7 +47,7 @@ package struct VersionShares: Sendable {
         weights = known.map(\.1)
     }
 
-    /// The share that a version belongs to: the longest prefix that covers it.
+    /// Returns the index of the share that `version` belongs to: the longest prefix that matches it.
     package func position(of version: VersionPrefix?) -> Int? {
         guard let version else { return nil }
         return versions.indices.filter { versions[$0].covers(version) }
@@ -73,7 +73,7 @@ extension TrafficSplit {
         }
     }
 
-    /// Whether the split is valid: some versions, each once, at least one with a weight.
+    /// Whether the split is valid: it lists a limited number of distinct versions, at least one of which has a nonzero weight.
     var isPossible: Bool {
         let labels = shares.compactMap { VersionPrefix($0.version)?.label }
         return (1...Limits.splitSharesMaximum).contains(shares.count) && labels.count == shares.count
@@ -84,7 +84,7 @@ extension TrafficSplit {
 }
 
 extension Limits {
-    /// Workloads whose versions have shares, and versions of one of them.
+    /// The maximum number of workloads with a traffic split, and of versions in one split.
     package static let policySplitsMaximum = 1_024
     package static let splitSharesMaximum = 16
 }

@@ -2,19 +2,19 @@ import Identity
 import Primitives
 import Workloads
 
-/// A line of a records file.
+/// A flow record: one line of a sidecar's log of connections and refusals.
 package struct FlowRecord: Hashable, Sendable {
     package enum Event: String, Hashable, Sendable {
         case open, minute, close, denied, refused
-        /// How often a refusal that is on record came again, told once at the sidecar's end.
+        /// The number of times that an already recorded refusal occurred. Written once, when the sidecar exits.
         case repeated
     }
 
-    /// A request of the workload that isn't a flow: a name, or a port without a listener.
+    /// A refused attempt that isn't a flow, such as a name lookup or a connection to a port without a listener.
     package struct Attempt: Hashable, Sendable {
-        /// `web.mesh`, `web.mesh:81` or `example.com`.
+        /// The target of the attempt, such as `web.mesh`, `web.mesh:81` or `example.com`.
         package var name: String
-        /// Times, this one included.
+        /// The number of occurrences, including this one.
         package var count: UInt64
         /// The method and path, if an HTTP request was refused.
         package var request: String?
@@ -44,7 +44,7 @@ package struct FlowRecord: Hashable, Sendable {
     package var source: End
     package var destination: End
     package var isAllowed: Bool
-    /// The rule that decided: `accepts[0] default/client`.
+    /// The deciding rule, such as `accepts[0] default/client`.
     package var rule: String
     package var head: PolicyHead
     package var decisionEpoch: UInt64
@@ -52,7 +52,7 @@ package struct FlowRecord: Hashable, Sendable {
     package var bytesReceived: UInt64
     package var durationMilliseconds: UInt64
     package var reason: CloseReason?
-    /// Nil for flows.
+    /// The details of a refused attempt, or nil if the record is about a flow.
     package var attempt: Attempt?
 
     package init(

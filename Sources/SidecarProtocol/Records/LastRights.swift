@@ -1,9 +1,10 @@
-// The lines that a workload's last instance decided by. They are kept as long as its records, for `mesh explain`.
+// The access rules of a workload's last instance. They are retained as long as its flow records, for `mesh explain`.
 
 import Workloads
 
 extension WorkloadConfiguration {
-    /// Without commands, variables and files, which may hold secrets.
+    /// A copy of the configuration with only its identity and its outbound and channel rules. Commands, variables and files are
+    /// omitted, because they may hold secrets.
     package var rights: WorkloadConfiguration {
         var rights = WorkloadConfiguration(workload: workload)
         rights.isNamed = isNamed
@@ -17,7 +18,9 @@ extension WorkloadConfiguration {
 }
 
 extension MeshPaths {
-    /// - Parameter workload: `NAMESPACE/NAME`.
+    /// Returns the path of the file with the access rules of a workload's last instance.
+    ///
+    /// - Parameter workload: the workload's name, as `NAMESPACE/NAME`.
     package func rightsFile(_ workload: String) -> String {
         "\(state)/records/.rights/" + workload.split(separator: "/").joined(separator: ".")
     }

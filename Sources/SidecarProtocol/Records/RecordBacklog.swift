@@ -1,29 +1,29 @@
-// Records on their way to the disk, and what becomes of them when it doesn't take them.
+// The queue of flow records waiting to be written to disk, and the handling of write failures.
 //
 // Theory of operation
 //
-//   Records wait here, up to `Limits.recordQueueMaximum`. What the disk refuses stays and is tried again;
-//   what finds no room is lost, and counted in a gap, which is written as a line of its own as soon as
-//   there is room. So the records say themselves where they aren't whole.
+//   Up to `Limits.recordQueueMaximum` records are queued. Records that fail to be written stay queued and are
+//   retried. Records that don't fit are dropped and counted in a gap, which is written as its own line as soon
+//   as possible, so the file itself shows where it is incomplete.
 //
-//   `isPressed` says that records are about to be lost: the disk refuses them, or three quarters of the
-//   room are taken. A sidecar whose config says `records: required` opens no flow while it holds. It is
-//   over once the disk takes lines and half of the room is free.
+//   `isPressed` signals that records are about to be lost, because writes fail or the queue is three quarters
+//   full. A sidecar with `records: required` opens no flows meanwhile. The signal clears once writes succeed
+//   and half of the queue is free.
 
 import Primitives
 
-/// Records that were lost between two times.
+/// The number of flow records that were lost in a time interval, and the cause.
 package struct RecordGap: Hashable, Sendable {
     package enum Cause: String, Hashable, Sendable {
-        /// More came than could be written.
+        /// The queue overflowed, because records arrived faster than they could be written.
         case queue
-        /// The disk refused them.
+        /// Writing to the disk failed.
         case disk
     }
 
     package var cause: Cause
     package var lost: UInt64
-    /// When the first and the last of them were to be written.
+    /// The timestamps of the first and the last lost record.
     package var from: WallTime
     package var until: WallTime
 
@@ -37,7 +37,7 @@ package struct RecordGap: Hashable, Sendable {
 
 package struct RecordBacklog: Sendable {
     private var waiting: [FlowRecord] = []
-    /// Taken by the writer, and not yet on disk.
+    /// The number of records that the writer has taken and not yet written.
     private var takenCount = 0
     private(set) package var gap: RecordGap?
     private var isDiskRefusing = false
@@ -48,7 +48,7 @@ package struct RecordBacklog: Sendable {
 
     package var count: Int { waiting.count + takenCount }
 
-    /// False where the record is lost.
+    /// Queues a record. Returns false if the queue is full and the record was dropped.
     package mutating func append(_ record: FlowRecord) -> Bool {
         guard count < room else {
             lose(1, from: record.time, until: record.time)
@@ -59,7 +59,7 @@ package struct RecordBacklog: Sendable {
         return true
     }
 
-    /// Hands out all that waits, and the gap that comes after it.
+    /// Hands the queued records to the writer, with any gap that follows them.
     package mutating func take() -> (records: [FlowRecord], gap: RecordGap?) {
         defer {
             takenCount += waiting.count
@@ -69,9 +69,9 @@ package struct RecordBacklog: Sendable {
         return (waiting, gap)
     }
 
-    /// The disk took `written` of the records that were handed out, and refuses the rest, or not.
+    /// Records the outcome of a write: `written` of the taken records reached the disk, and `isRefused` says whether the rest failed.
     ///
-    /// - Parameter unwritten: the gap that it didn't take, for the next time.
+    /// - Parameter unwritten: a gap that wasn't written, to be retried.
     package mutating func settle(written: Int, unwritten: RecordGap?, isRefused: Bool) {
         takenCount = max(0, takenCount - written)
         isDiskRefusing = isRefused

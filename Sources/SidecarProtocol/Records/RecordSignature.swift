@@ -1,29 +1,28 @@
-// Signatures of flow records: what a signature line says, and when one is due.
+// Signatures of flow records: the contents of a signature line, and when one is written.
 //
 // Theory of operation
 //
-//   The lines of a records file are chained by hashes, which anybody can make. So the sidecar signs the
-//   chain, with the Ed25519 key that its certificate names, in a line of its own: when it begins to
-//   write (which vouches for what an earlier incarnation left unsigned), after every
-//   `Limits.recordSignatureLines` lines, a minute after a line that nothing has signed, before a file is
-//   rotated, and at its end. The line carries the certificate and its issuer's, so that each is proved
-//   by itself, whatever keys came before and after it.
+//   The lines of a records file form a hash chain, which anyone could recompute. The sidecar therefore signs the
+//   chain in separate lines, with the Ed25519 key in its certificate. It signs when it starts writing (which also
+//   covers what an earlier sidecar left unsigned), after every `Limits.recordSignatureLines` lines, one minute
+//   after an unsigned line, before the file is rotated, and when it exits. Each signature line includes the leaf
+//   and issuer certificates, so it can be verified on its own, whichever keys were used before and after.
 //
-//   A signature covers the chain of the line before it, and with that every line before it.
+//   A signature covers the chain hash of the preceding line, and thereby all earlier lines.
 
 import Identity
 import Primitives
 
-/// The statement in a signature line. Its instance, incarnation and time are the line's own members.
+/// The data that a signature line in a records file signs. The instance, incarnation and time are also fields of that line.
 package struct RecordSignature: Hashable, Sendable {
     /// Why the signature was written at this point.
     package enum Mark: String, Hashable, Sendable, CaseIterable {
-        /// A sidecar begins to write here.
+        /// A sidecar starts writing at this point.
         case begin
         case periodic
         /// The file is full, and another one follows it.
         case rotation
-        /// Nothing follows: the sidecar ended in order.
+        /// The sidecar exited normally, and wrote nothing after this line.
         case end
     }
 
@@ -31,7 +30,7 @@ package struct RecordSignature: Hashable, Sendable {
     package var instance: InstanceID
     package var incarnation: UInt64
     package var time: WallTime
-    /// The hash in the line before, 32 bytes; zeros where there is none.
+    /// The 32-byte chain hash of the preceding line, or zeros if there is none.
     package var chain: [UInt8]
 
     package init(
@@ -44,7 +43,7 @@ package struct RecordSignature: Hashable, Sendable {
         self.chain = chain
     }
 
-    /// 64 bytes.
+    /// Returns the 64-byte signature of this statement.
     package func signature(by key: SigningKeyPair) -> [UInt8] {
         SignedBytes(body: body, context: .records, signedBy: key).signature
     }
@@ -55,7 +54,7 @@ package struct RecordSignature: Hashable, Sendable {
         return signed.isValid(context: .records, signedBy: key)
     }
 
-    /// Canonical CBOR: version, mark, instance, incarnation, milliseconds since 1970, chain.
+    /// The signed bytes, in canonical CBOR: version, mark, instance, incarnation, milliseconds since 1970, and chain hash.
     private var body: [UInt8] {
         CBOR.array([
             .unsigned(1), .text(mark.rawValue), .bytes(instance.bytes), .unsigned(incarnation),
@@ -87,14 +86,14 @@ package struct RecordSigner: Sendable {
         certificates = ([credential.certificate] + credential.chain).map(\.encoded)
     }
 
-    /// The signature that is due before another line is written.
+    /// The kind of signature that must be written before the next line, or nil if none is due.
     package var markDue: RecordSignature.Mark? {
         guard key != nil else { return nil }
         if !hasBegun { return .begin }
         return unsignedLines >= Limits.recordSignatureLines ? .periodic : nil
     }
 
-    /// When a line has waited long enough for its signature; nil where none waits.
+    /// The time by which the unsigned lines must be signed, or nil if there are none or there is no key yet.
     package var deadline: MonotonicTime? {
         guard key != nil else { return nil }
         return unsignedSince.map { $0 + Limits.recordSignatureInterval }
@@ -107,8 +106,10 @@ package struct RecordSigner: Sendable {
         if unsignedSince == nil { unsignedSince = now }
     }
 
-    /// - Parameter chain: the hash in the line before.
-    /// - Returns: nil before there is a certificate.
+    /// Signs all lines written so far.
+    ///
+    /// - Parameter chain: the chain hash of the preceding line.
+    /// - Returns: the statement and its signature, or nil if there is no certificate yet.
     package mutating func sign(
         _ mark: RecordSignature.Mark, chain: [UInt8], at now: Now
     ) -> (statement: RecordSignature, signature: [UInt8])? {
@@ -123,8 +124,8 @@ package struct RecordSigner: Sendable {
 }
 
 extension Limits {
-    /// Lines between two signatures.
+    /// The maximum number of record lines between two signatures.
     package static let recordSignatureLines = 64
-    /// How long a line of records waits for its signature.
+    /// The maximum time for which a record line stays unsigned.
     package static let recordSignatureInterval = MonotonicTime.Duration.seconds(60)
 }

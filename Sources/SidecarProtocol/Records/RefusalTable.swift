@@ -1,10 +1,10 @@
-// A workload's refused attempts: each refusal once on record, and its repetitions counted.
+// Deduplicates a workload's refused attempts: each distinct refusal is recorded once, and its repeats are counted.
 
 import Primitives
 
 package struct RefusalTable: Sendable {
     package struct Entry: Sendable {
-        /// As it was written down the first time, with the count so far.
+        /// The record of the first occurrence, with the count so far.
         package fileprivate(set) var record: FlowRecord
         package fileprivate(set) var last: WallTime
 
@@ -21,7 +21,7 @@ package struct RefusalTable: Sendable {
 
     package init(room: Int = Limits.refusalsMaximum) { self.room = room }
 
-    /// The most recent first.
+    /// The entries, with the most recently refused first.
     package var sorted: [Entry] {
         entries.values.sorted {
             ($0.last.milliseconds, $0.record.attempt?.name ?? "")
@@ -32,9 +32,11 @@ package struct RefusalTable: Sendable {
     /// Once the table is full, further refusals are counted together under this name.
     package static let others = "others"
 
-    /// - Parameter isSecondHalf: whether it comes with another, as a question for IPv6 does with one for IPv4,
-    ///   and so is no repetition.
-    /// - Returns: what is to be written down; nil for a repetition.
+    /// Counts a refusal.
+    ///
+    /// - Parameter isSecondHalf: whether the attempt accompanies another, as an AAAA query accompanies an A query, and so doesn't
+    ///   count as a repeat.
+    /// - Returns: the record to write, or nil for a repeat.
     package mutating func add(_ record: FlowRecord, isSecondHalf: Bool = false) -> FlowRecord? {
         guard let attempt = record.attempt else { return record }
         var record = record
@@ -52,7 +54,7 @@ package struct RefusalTable: Sendable {
         return record
     }
 
-    /// A line for each refusal that came more than once, with how often; the table is empty then.
+    /// Returns a record with the total count for each refusal that occurred more than once, and empties the table.
     package mutating func takeRepetitions() -> [FlowRecord] {
         defer { entries = [:] }
         return sorted.reversed().filter { $0.count > 1 }.map { entry in
@@ -65,6 +67,6 @@ package struct RefusalTable: Sendable {
 }
 
 extension Limits {
-    /// Distinct refused names and ports that are tracked for one workload.
+    /// The maximum number of distinct refused names and ports that are tracked for one workload.
     package static let refusalsMaximum = 256
 }

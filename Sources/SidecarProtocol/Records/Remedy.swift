@@ -12,14 +12,14 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
         package var rule: String
         package var direction: FlowDirection
         package var source: WorkloadName?
-        /// Nil outside the mesh.
+        /// The destination workload, or nil if the destination is outside the mesh.
         package var destination: WorkloadName?
         /// A destination outside the mesh: `example.com`, `192.0.2.1:443`.
         package var address: String
-        /// 0 where only a name was asked for.
+        /// The destination port, or 0 if the attempt was only a name lookup.
         package var port: UInt16
         package var flowProtocol: FlowProtocol
-        /// The callee's configuration, where it is at hand.
+        /// The callee's configuration, if it is available.
         @Boxed package var callee: WorkloadConfiguration?
 
         package init(
@@ -35,11 +35,11 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
             self.flowProtocol = flowProtocol
         }
 
-        /// The port as `serves` has it.
+        /// The port as it would be written in `serves`.
         fileprivate var served: String { "\(port)" + (flowProtocol == .udp ? "/udp" : "") }
     }
 
-    /// Nil where no line of a configuration decides.
+    /// Creates the advice for a refusal, or returns nil if there is no known fix.
     package init?(_ refusal: Refusal) {
         guard let source = refusal.source else { return nil }
         if let text = Remedy.ofMulticast[refusal.rule] {
@@ -84,13 +84,14 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
         let way = WayIn(from: peer, to: callee, isMarkedOutside: refusal == .noOutsideRule)
         let caller: String = Remedy.spell(way.isOutside ? .outsideClients : peer, from: callee)
         switch refusal {
-        // The reason itself says what is wrong.
+        // No advice is needed, because the failure's reason already explains the problem.
         case .failure: return nil
         case .ambiguousPath:
             description = "send the path without . or .. segments, #, %00, invalid escapes, or %2F after ;"
         case .policy: description = Remedy.changePolicy
         case .noRule, .noOutsideRule:
-            // The path is the client's text, and must not turn into a suggested wildcard.
+            // Don't quote a path with special characters, because it comes from the client and must not become a wildcard in the
+            // suggested rule.
             description =
                 request.contains(where: "*\\$".contains)
                 ? "add a rule for this path to the requests of \(caller) in the accepts of \(callee.name)"
@@ -98,17 +99,20 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
         }
     }
 
-    /// - Parameter lines: each flag without its dashes, and its value.
+    /// Returns advice to add settings to `callee`, both as flags and as config keys.
+    ///
+    /// - Parameter lines: each flag's name, without its dashes, and its value.
     private static func add(_ lines: [(flag: String, value: String)], to callee: WorkloadName) -> String {
         let flags = lines.map { "--\($0.flag) \($0.value)" }.joined(separator: " ")
         let keys = lines.map { "\($0.flag)s: [\($0.value)]" }.joined(separator: " and ")
         return "add \(flags) to \(callee.name), or \(keys) to the file of \(callee.name)"
     }
 
-    /// A callee without `serves` serves the ports on which it listens, and a line there would close all others.
+    /// Returns advice for a port that the callee doesn't serve. A callee without `serves` serves all ports on which it listens,
+    /// so adding an entry would close its other ports.
     private static func serve(_ refusal: Refusal, for source: WorkloadName, at name: WorkloadName) -> String {
         let port = ServicePort(refusal.port, refusal.flowProtocol)
-        // The kernel chooses a high UDP port, and another one the next time.
+        // Suggest `any` for a high UDP port, because the kernel chooses a different one each time.
         let needsAny =
             port.protocol == .udp
             && (port.port >= Limits.ephemeralPortsBegin || refusal.callee?.servesWhatListens == true)
@@ -128,19 +132,21 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
         let lines = (isFound || callee.serves.contains(port) ? [] : [serve]) + (isAccepted ? [] : [accept])
         guard lines.isEmpty else { return add(lines, to: name) }
         guard isFound, !callee.serves.contains(port) else { return "\(name.name) now serves this port" }
-        // A first line in `serves` ends the search for other ports.
+        // Mention the other ports, because the first entry in `serves` turns off port discovery.
         let others = callee.serves.isEmpty ? " and its other ports" : ""
         return "\(name.name) serves the ports it listens on, but wasn't listening on \(port) at the time; a"
             + " port bound only to 127.0.0.1 needs --serve \(refusal.served)\(others)"
     }
 
-    /// - Parameter rule: `policy 3 locks[0] shop/web: a reason`, `policy 3 deny[1] "a name"` and their like.
+    /// Returns advice for a denial by the policy, or nil if there is none.
+    ///
+    /// - Parameter rule: the rule's text, such as `policy 3 locks[0] shop/web: a reason` or `policy 3 deny[1] "a name"`.
     private static func policy(_ rule: String, from: WorkloadName, to: WorkloadName, port: UInt16) -> String?
     {
         let words = rule.split(separator: " ")
         guard words.count > 3, words[0] == "policy" else { return nil }
         if words[2].hasPrefix("locks[") {
-            // The rule may be a peer's text.
+            // Parse the pattern before quoting it, because the rule's text may come from a peer.
             let text = String(words[3].prefix { $0 != ":" })
             let pattern = try? IdentityPattern(parsing: text, namespace: to.namespace, trustDomain: nil)
             return pattern.map { "remove the lock with mesh policy unlock '\($0)'" }
@@ -175,14 +181,14 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
         return "add --egress \(line) (adjust the port if needed), or egress: [\"\(line)\"] to its file"
     }
 
-    /// As a configuration of `owner`'s namespace names it.
+    /// Returns `name` as it would be written in the configuration of `owner`: without the namespace if both share it.
     private static func spell(_ name: WorkloadName, from owner: WorkloadName) -> String {
         name.namespace == owner.namespace ? name.name : name.description
     }
 
-    // MARK: Rules that no configuration states
+    // MARK: Built-in rule names
 
-    /// The name of a policy's `unmatched: deny`, in records and on the wire: a format, and no message to reword.
+    /// The rule name for a policy's `unmatched: deny`. It is part of the record and wire formats, so it must not be reworded.
     static let unmatched = "no rule allows it"
     package static let noEgress = "no rule in egress"
     package static let noMulticast = "multicast and broadcast aren't carried"
@@ -203,7 +209,7 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
 }
 
 extension FlowRecord {
-    /// Nil for what was allowed, and where no line of a configuration would help.
+    /// Advice on how to allow this refused attempt. Nil if it was allowed, or if there is no known fix.
     package var remedy: Remedy? {
         guard event == .denied || event == .refused || event == .repeated else { return nil }
         func workload(_ end: End) -> WorkloadName? { (try? SPIFFEIdentity(parsing: end.identity))?.workload }
@@ -222,7 +228,7 @@ extension FlowRecord {
                 flowProtocol: port.protocol))
     }
 
-    /// For the person who started the workload; nil for what others were refused here.
+    /// The message that tells the workload's operator about a refused outbound attempt. Nil for all other records.
     package var refusalMessage: String? {
         guard direction == .outbound, event == .denied, let attempt else { return nil }
         return "refused \(attempt.name): \(rule)" + (remedy.map { "; \($0)" } ?? "")

@@ -1,19 +1,19 @@
 import Identity
 import Primitives
 
-/// The newest first flights that were answered.
+/// A replay cache of the first handshake messages that were recently answered.
 ///
-/// A recorded flight has a right tag, and so would cost the Diffie-Hellmans that the tag is there to save, as
-/// often as somebody sends it again. An honest caller has a new ephemeral key each time, and never repeats one.
-/// Only flights with a right tag are remembered, so that an unauthenticated peer can't fill the memory.
+/// A replayed message has a valid tag, so each replay would cost the Diffie-Hellman operations that the tag is meant to avoid. A
+/// legitimate caller uses a new ephemeral key each time, and never repeats a message. Only messages with a valid tag are cached,
+/// so that an unauthenticated peer can't fill the cache.
 struct AnsweredFlights {
-    /// A keyed hash of the whole flight: as good as the flight itself.
+    /// A keyed hash of the whole message, which is sufficient to identify it.
     private typealias Tag = FirstFlight.Tag
 
     private var newer: Set<Tag> = []
     private var older: Set<Tag> = []
 
-    /// - Returns: false where it is known.
+    /// Adds a first handshake message to the cache. Returns false if it was already there, which indicates a replay.
     mutating func insert(_ flight: FirstFlight) -> Bool {
         guard !newer.contains(flight.shortTag), !older.contains(flight.shortTag) else { return false }
         if newer.count >= Limits.answeredFlightsMaximum / 2 {

@@ -7,11 +7,11 @@ import Workloads
 /// The caller asks for a flow to `port` of the callee's workload.
 package struct FlowOpen: Hashable, Sendable {
     package var port: ServicePort
-    /// The port that the caller's workload dials from; the callee's workload sees it where it is free.
+    /// The source port of the caller's workload. The callee's workload sees the same port if it is free.
     package var sourcePort: UInt16
-    /// The caller's connection itself will follow, in place of its bytes.
+    /// Whether the caller's socket descriptor will be passed to the callee, instead of its bytes.
     package var lendsSocket: Bool
-    /// Set if the flow carries a client from outside the mesh. The program sees that address only if a gateway states it.
+    /// The address of the outside client that the flow carries, if any. The program sees it only if a gateway reports it.
     package var client: Endpoint?
 
     package init(port: ServicePort, sourcePort: UInt16, lendsSocket: Bool = false, client: Endpoint? = nil) {
@@ -22,9 +22,9 @@ package struct FlowOpen: Hashable, Sendable {
     }
 }
 
-/// The report of the callee's sidecar on a stream whose bytes it has forwarded by itself.
+/// The callee sidecar's report on a connection whose socket was passed to it, and whose bytes it forwarded directly.
 package struct FlowAccount: Hashable, Sendable {
-    /// The caller's program had ended its half.
+    /// Whether the caller's program had closed its sending direction.
     package var hasCallerEnded: Bool
     /// The time from the caller's first bytes to the first answer.
     package var answerLatency: MonotonicTime.Duration?
@@ -35,13 +35,13 @@ package struct FlowAccount: Hashable, Sendable {
     }
 }
 
-/// The ports of this callee that the caller's `calls` name.
+/// The ports of a callee that the caller's `calls` lists.
 package enum CallInterest: Hashable, Sendable {
     case anyPort
     case ports([UInt16])
 }
 
-/// The callee's answer: what this caller may do, port by port. Sent after each CALLS, and at each change.
+/// A callee's per-port access decisions for one caller. They are sent after each CALLS frame, and whenever they change.
 package struct Verdicts: Hashable, Sendable {
     package enum Verdict: UInt8, Hashable, Sendable {
         case deny = 0
@@ -53,12 +53,12 @@ package struct Verdicts: Hashable, Sendable {
     package struct Port: Hashable, Sendable {
         package var port: ServicePort
         package var verdict: Verdict
-        /// The rule that decided, as records print it: `accepts[0] default/client`, `no rule`.
+        /// The deciding rule as it appears in records, such as `accepts[0] default/client` or `no rule`.
         package var rule: String
-        /// Allowed, but the program has yet to open the port: an instance that has is the better one. For a port that
-        /// is down: the instance is being replaced.
+        /// For an allowed port, whether the program has yet to open it, so that other instances are preferred. For a port that is
+        /// down, whether the instance is being replaced.
         package var isStarting: Bool
-        /// Nil for a port whose requests aren't inspected.
+        /// The port's HTTP protocol, or nil if its requests aren't inspected.
         package var http: HTTPProtocol?
         /// Whether the callee applies the rules for outside clients to every flow that names a client.
         package var knowsOrigins: Bool = false
@@ -79,9 +79,9 @@ package struct Verdicts: Hashable, Sendable {
     package var head: PolicyHead
     package var decisionEpoch: UInt64
     package var ports: [Port]
-    /// Nil from earlier versions.
+    /// The instance's load, or nil if the peer is of an earlier version.
     package var load: InstanceLoad?
-    /// The caller's question that this is the answer to.
+    /// The number of the caller's port query that these verdicts answer, if any.
     package var question: UInt64?
 
     package init(
@@ -96,31 +96,31 @@ package struct Verdicts: Hashable, Sendable {
     }
 }
 
-/// The frames that the `SidecarCore` handles. Data, datagrams, ends of streams, credit, re-handshakes and
-/// renewed certificates stay within the session.
+/// The frames that `SidecarCore` handles. Data, datagrams, ends of streams, flow-control credit, re-handshakes and renewed
+/// certificates are handled inside the session.
 package enum ControlFrame: Hashable, Sendable {
     case open(StreamID, FlowOpen)
     case accepted(StreamID)
-    /// The callee's no, or a cut by either side: the stream is gone, its workload sees a reset.
+    /// The callee refused the stream, or either side aborted it. The stream is closed, and its workload sees a reset.
     case reset(StreamID, CloseReason)
     case calls(CallInterest)
-    /// The same, as a question with a number: where does the program listen at this moment?
+    /// Like `calls`, as a numbered query for the ports on which the program is listening right now.
     case ask(CallInterest, UInt64)
     indirect case verdicts(Verdicts)
-    /// The sender's policy head; renews the lease of every permit of the session.
+    /// The sender's policy head (epoch and hash). A matching head renews the lease of all flows in the session.
     case head(PolicyHead)
-    /// A policy on its way, asked for by its head, and beacons.
+    /// A policy distribution message: a request, a part of a policy, or a beacon.
     indirect case policy(PolicyMessage)
-    /// Number of the sender's trust bundle: whether a rotation has reached it.
+    /// The sequence number of the sender's trust bundle, which shows whether a root rotation has reached it.
     case bundle(UInt64)
-    /// Another port of the callee's workload than was asked, for the datagrams that follow.
+    /// The stream's subsequent datagrams use this port of the callee's workload, instead of the one originally addressed.
     case port(StreamID, UInt16)
-    /// The caller's connection comes with this.
+    /// The descriptor of the caller's connection accompanies this frame.
     case socket(StreamID)
     case account(StreamID, FlowAccount)
-    /// Whether the sender has room for further connections of callers.
+    /// Whether the sender can accept further socket descriptors from callers.
     case borrows(Bool)
-    /// The sender has an address of its own.
+    /// Describes the sender's instance, which has its own virtual address.
     indirect case instance(InstanceStatement)
     /// The sender delivers a stream whose END has arrived, so its peer needn't wait for the program to read it.
     case finishesStreams
@@ -155,7 +155,7 @@ extension ControlFrame {
         }
     }
 
-    /// - Returns: nil for a frame of another kind.
+    /// Decodes a control frame. Returns nil for other frame types, and for optional frames in an unknown format.
     static func decode(
         _ type: FrameType, _ stream: StreamID, _ body: UnsafeRawBufferPointer
     ) throws(SessionError) -> ControlFrame? {
@@ -185,7 +185,7 @@ extension ControlFrame {
         } catch { throw .malformedFrame(type: type.rawValue) }
     }
 
-    /// Nil where a newer version encodes it differently: the frame is one that may be skipped.
+    /// Decodes a BUNDLE frame. Returns nil for an unknown format from a newer version, because this frame may be skipped.
     private static func bundle(_ item: CBOR) -> ControlFrame? {
         item.asUnsigned.map { .bundle($0) } ?? item.asArray?.first.flatMap(bundle)
     }
@@ -194,7 +194,7 @@ extension ControlFrame {
         try CBOR(canonical: Array(body))
     }
 
-    /// A reason that a newer version has added reads as the plainest one.
+    /// Decodes a close reason. An unknown reason from a newer version is read as `sessionLost`.
     private static func reason(_ body: UnsafeRawBufferPointer) throws(CBORError) -> CloseReason {
         guard let first = body.first else { throw .truncated(at: 0) }
         return CloseReason(rawValue: first) ?? .sessionLost
@@ -208,8 +208,8 @@ extension PendingFrames {
 }
 
 extension FlowOpen {
-    /// Protocol 1, port 2, source port 2; 1 where the socket follows, else 0; the client's address with its length, and
-    /// its port. The last parts are left out where they say nothing.
+    /// The body of an OPEN frame: protocol (1 byte), port (2), source port (2), a byte that is 1 if a socket follows, and the
+    /// client's length-prefixed address and port. Trailing fields are omitted if unused.
     fileprivate var encoded: [UInt8] {
         var out: [UInt8] = [port.protocol.rawValue]
         out.appendBigEndian(port.port)
@@ -229,28 +229,29 @@ extension FlowOpen {
         self.init(
             port: ServicePort(body.bigEndian(at: 1, as: UInt16.self), known),
             sourcePort: body.bigEndian(at: 3, as: UInt16.self), lendsSocket: body.count > 5 && body[5] == 1)
-        // An address of another form is passed over, as all further bytes are.
+        // Ignore a client address in an unknown format, like any other trailing bytes.
         guard body.count > 6, case let end = 7 + Int(body[6]), body.count >= end + 2,
             let address = IPAddress(Array(body[7..<end]))
         else { return }
         client = Endpoint(address, body.bigEndian(at: end, as: UInt16.self))
     }
 
-    /// Whether a whole OPEN asks for a protocol that a newer version has added.
+    /// Returns whether a complete OPEN frame requests an unknown protocol, which a newer version may have added.
     static func asksForUnknownProtocol(_ body: UnsafeRawBufferPointer) -> Bool {
         body.count >= 5 && FlowProtocol(rawValue: body[0]) == nil
     }
 }
 
 extension FlowAccount {
-    /// Bits 1 (the caller had ended) and 2 (there was an answer), microseconds 4.
+    /// The body of an ACCOUNT frame: a flags byte (1: the caller had closed its direction, 2: there was a response), and the
+    /// latency in microseconds (4 bytes).
     fileprivate var encoded: [UInt8] {
         var out: [UInt8] = [(hasCallerEnded ? 1 : 0) | (answerLatency == nil ? 0 : 2)]
         out.appendBigEndian(UInt32(clamping: (answerLatency?.nanoseconds ?? 0) / 1_000))
         return out
     }
 
-    /// Nil where a newer version encodes it differently.
+    /// Decodes the report, or returns nil if it is too short, as it may be from a newer version.
     fileprivate init?(reading body: UnsafeRawBufferPointer) {
         guard body.count >= 5 else { return nil }
         let microseconds = UInt64(body.bigEndian(at: 1, as: UInt32.self))
@@ -261,8 +262,8 @@ extension FlowAccount {
 }
 
 extension CallInterest {
-    /// Null for any port, else the list. A question's number stands in null's place, or behind the ports in a list of its
-    /// own: earlier versions pass over it.
+    /// Encodes the ports as a list, or as null for any port. A query number replaces the null, or follows the ports in a nested
+    /// list, which earlier versions ignore.
     fileprivate func item(asking number: UInt64?) -> CBOR {
         switch self {
         case .anyPort: number.map { .unsigned($0) } ?? .null
@@ -277,8 +278,8 @@ extension CallInterest {
         item.asUnsigned ?? item.asArray?.last?.asArray?.first?.asUnsigned
     }
 
-    /// Items that aren't ports, and ports beyond the limit, get no verdict. Whoever asks in a way that isn't
-    /// known is told of every port: a verdict says only what its reader may do.
+    /// Decodes the ports, ignoring invalid items and those beyond the limit. An unknown format means all ports, which is safe
+    /// because a verdict only tells its reader what it may do.
     fileprivate init(_ item: CBOR) {
         let numbers = item.asArray?.prefix(Limits.statedPortsMaximum).compactMap(\.asUnsigned)
         self = numbers.map { .ports($0.compactMap(UInt16.init(exactly:))) } ?? .anyPort
@@ -286,7 +287,7 @@ extension CallInterest {
 }
 
 extension PolicyHead {
-    /// Epoch, hash.
+    /// The head as a CBOR array of its epoch and hash.
     var item: CBOR { .array([.unsigned(epoch), .bytes(hash)]) }
 
     init(frame item: CBOR) throws(CBORError) {
@@ -296,7 +297,7 @@ extension PolicyHead {
 }
 
 extension Verdicts {
-    /// Head, decision epoch, ports, the load, and the question's number.
+    /// The verdicts as a CBOR array: policy head, decision epoch, ports, load and query number.
     fileprivate var item: CBOR {
         let load = load.map { [$0.item] } ?? (question == nil ? [] : [.null])
         let question = question.map { [CBOR.unsigned($0)] } ?? []
@@ -326,7 +327,8 @@ extension Verdicts.Port {
             .unsigned(UInt64(verdict.rawValue)), .text(rule.cut),
         ]
         if isStarting || http != nil { row.append(.bool(isStarting)) }
-        // Earlier releases balance every HTTP port by request, so they must take this one for a plain port.
+        // Put the protocol in a later field if the port is balanced by connection. Earlier releases balance every HTTP port by
+        // request, so they must see it as a plain port.
         if let name = http.map({ CBOR.text($0.rawValue) }) {
             row +=
                 balancesByConnection
@@ -335,7 +337,7 @@ extension Verdicts.Port {
         return .array(row)
     }
 
-    /// Nil for a port of a protocol that a newer version has added: nobody here can call it.
+    /// Decodes a port's verdict. Returns nil for a protocol added by a newer version, which no local workload can call.
     fileprivate init?(_ item: CBOR) throws(CBORError) {
         let fields = try CBORFields(array: item, of: "port")
         let port: UInt16 = try fields.integer(0)
@@ -344,7 +346,7 @@ extension Verdicts.Port {
         guard let known = UInt8(exactly: try fields.unsigned(1)).flatMap(FlowProtocol.init) else {
             return nil
         }
-        // A verdict that isn't known isn't permission.
+        // Treat an unknown verdict as a denial.
         self.init(
             port: ServicePort(port, known),
             verdict: UInt8(exactly: raw).flatMap(Verdicts.Verdict.init) ?? .deny, rule: rule.cut,

@@ -1,24 +1,24 @@
 import Identity
 import Primitives
 
-/// The credentials that a sidecar presents to peers that dial it: its newest credential, and each replaced one until
-/// its own leaf ends, since an announcement that names an old key may still be about.
+/// The credentials that a sidecar presents to peers that dial it: the current one, and each replaced one until its leaf expires,
+/// because announcements with an old key may still be circulating.
 ///
-/// One event loop owns it; all accepted links share it.
+/// The object belongs to one event loop, and is shared by all accepted links.
 package final class CredentialSource {
     package private(set) var current: Credential
-    /// Newest first.
+    /// The replaced credentials that are still usable, newest first.
     package private(set) var replaced: [Credential] = []
 
     private var answered = AnsweredFlights()
 
     package init(_ credential: Credential) { current = credential }
 
-    /// Whether this very flight wasn't answered before, by any link of this source. It counts as answered
-    /// from now on.
+    /// Records a first handshake message as answered. Returns false if any link of this source has answered it before, which
+    /// indicates a replay.
     func isFirst(_ flight: FirstFlight) -> Bool { answered.insert(flight) }
 
-    /// The keys for a gate that checks first flights before they reach a session.
+    /// The keys with which a `FirstFlightGate` checks first handshake messages before they reach a session.
     package var firstFlightKeys: FirstFlightKeys {
         var keys = FirstFlightKeys(
             domain: current.bundle.id, staticKeys: ([current] + replaced).map(\.staticKey.publicKey))
@@ -35,7 +35,7 @@ package final class CredentialSource {
         prune(at: now)
     }
 
-    /// The credential whose static key made the tag of a first flight.
+    /// Returns the credential whose static key the tag of this first handshake message was computed for.
     func credential(for flight: FirstFlight, at now: WallTime) -> Credential? {
         prune(at: now)
         return ([current] + replaced).first {
@@ -43,7 +43,7 @@ package final class CredentialSource {
         }
     }
 
-    /// Our own leaf ends at its not-after exactly.
+    /// Drops replaced credentials that have expired or exceed the limit. No clock skew is allowed for our own certificates.
     private func prune(at now: WallTime) {
         replaced.removeAll { $0.certificate.notAfter <= now }
         if replaced.count > Limits.replacedCredentialsMaximum {

@@ -3,19 +3,19 @@ import Primitives
 
 package struct DialTarget: Hashable, Sendable {
     package var endpoints: [Endpoint]
-    /// Tried once the others have had so much time, or at once where they have failed and nothing else is awaited.
+    /// The relays to try after `relayTimeout`, or immediately if all other endpoints have failed and no callback is expected.
     package var relays: [Endpoint] = []
     package var relayTimeout = MonotonicTime.Duration.seconds(0)
-    /// The callee may call back instead.
+    /// Whether a callback is requested too, so that the callee may connect to the caller instead.
     package var awaitsCall = false
     package var staticKey: X25519PublicKey
     /// The peer's certificate must name this workload.
     package var workload: WorkloadName
     /// The topic that the announcement was found on.
     package var topic: TopicID
-    /// The versions that the announcement states.
+    /// The wire protocol versions that the peer's announcement lists.
     package var versions: ClosedRange<UInt8>
-    /// Set if the instance may run on this host, and be reached by a shorter path.
+    /// The target instance, if it may be running on this host and so be reachable by a shorter path.
     package var instance: InstanceID?
 
     package init(

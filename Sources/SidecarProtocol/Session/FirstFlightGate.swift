@@ -1,18 +1,18 @@
 import Identity
 
-/// A cheap check of a connection's first flight, before a session is allocated for it.
+/// A cheap check of a connection's first handshake message (first flight), before a session is allocated for it.
 ///
-/// A session looks at the flight again. Keys that have ended since pass here and no further.
+/// The session checks the message again, so a key that has expired in the meantime passes here but is rejected there.
 package struct FirstFlightGate: Sendable {
     package enum Verdict: Hashable, Sendable {
         /// More bytes are needed.
         case incomplete
-        /// The flight is valid, and no replay.
+        /// The message is valid and isn't a replay.
         case passes
         case refused
     }
 
-    /// No flight is longer.
+    /// The maximum length of a first handshake message, in bytes.
     package static let byteCount =
         Preamble.byteCount + Preamble.Pattern.xk.messageByteCount + Preamble.tagByteCount
 
@@ -26,7 +26,9 @@ package struct FirstFlightGate: Sendable {
 
     package mutating func use(_ keys: FirstFlightKeys) { self.keys = keys }
 
-    /// - Parameter bytes: all that has come; what is beyond the first flight isn't looked at.
+    /// Checks a connection's first handshake message.
+    ///
+    /// - Parameter bytes: all bytes received so far. Any beyond the first message are ignored.
     package mutating func judge(_ bytes: UnsafeRawBufferPointer) -> Verdict {
         do throws(SessionError) {
             guard let count = try FirstFlight.byteCount(bytes), count <= bytes.count else {
@@ -39,27 +41,29 @@ package struct FirstFlightGate: Sendable {
     }
 }
 
-/// The keys that recognize a valid first flight by its addressee and its tag.
+/// The keys that verify the tag of a first handshake message, indexed by its pattern, domain and topic.
 package struct FirstFlightKeys: Sendable {
     private struct Goal: Hashable {
         let pattern: Preamble.Pattern
         let domain: TrustDomainID
-        /// Nil: any.
+        /// The topic that the message must name, or nil for any topic.
         let topic: TopicID?
     }
 
     private var tagKeys: [Goal: [[UInt8]]] = [:]
 
-    /// No keys: every flight is refused.
+    /// Creates an empty key set, which rejects every message.
     package init() {}
 
-    /// A sidecar's own keys, the newest first.
+    /// Creates the key set for a sidecar's own static keys, given newest first.
     package init(domain: TrustDomainID, staticKeys: [X25519PublicKey]) {
         self.init()
         add(staticKeys.map { FirstFlight.tagKey(staticKey: $0) }, for: .xk, of: domain)
     }
 
-    /// - Parameter keys: of `FirstFlight.tagKey`, and their like.
+    /// Adds tag keys for first handshake messages with this pattern, domain and topic.
+    ///
+    /// - Parameter keys: keys such as those returned by `FirstFlight.tagKey`.
     package mutating func add(
         _ keys: [[UInt8]], for pattern: Preamble.Pattern, of domain: TrustDomainID, topic: TopicID? = nil
     ) {

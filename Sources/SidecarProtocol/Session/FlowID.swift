@@ -2,8 +2,8 @@ import Identity
 import Primitives
 
 extension FlowID {
-    /// The same at both ends: a hash of the stream's number, keyed by the hash of the session's first
-    /// handshake (32 bytes), which is like no other session's.
+    /// Derives the flow ID, which is the same at both ends: a hash of the stream number, keyed with the 32-byte hash of the
+    /// session's first handshake, which is unique to the session.
     package init(handshakeHash: [UInt8], stream: StreamID) {
         var name = FlowID.context
         name.appendBigEndian(stream.number)

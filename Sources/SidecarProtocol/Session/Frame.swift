@@ -1,10 +1,10 @@
-// The frames inside a record: a header of 7 bytes, and a body.
+// The frames inside an encrypted record. Each has a 7-byte header and a body:
 //
-//   type 1 · stream 4 (0 where it belongs to none) · length of the body 2 · body
+//   type (1) · stream (4; 0 if none) · body length (2) · body
 //
-// All numbers are big-endian. A record holds whole frames. Types from 0x80 upward may be skipped by a
-// reader that doesn't know them; an unknown one below is an error, and so is a body that is too short. A
-// body that is longer than known is read as far as known: a newer version added to it.
+// All numbers are big-endian, and a record holds only whole frames. A reader may skip unknown types from 0x80 upward. An unknown
+// type below that is an error, and so is a body that is too short. Extra bytes at the end of a body are ignored, because a newer
+// version may have added them.
 
 import Identity
 import Primitives
@@ -13,10 +13,10 @@ package enum FrameType: UInt8, Hashable, Sendable {
     case data = 0x01
     /// A single datagram, never split.
     case datagram = 0x02
-    /// The sender's half of the stream has ended.
+    /// The sender has closed its direction of the stream.
     case end = 0x03
     case reset = 0x04
-    /// More bytes that the receiver of this frame may send.
+    /// Flow-control credit: the number of additional bytes that the receiver of this frame may send.
     case credit = 0x05
     case open = 0x06
     case accepted = 0x07
@@ -28,21 +28,21 @@ package enum FrameType: UInt8, Hashable, Sendable {
     case state = 0x14
     case ping = 0x20
     case pong = 0x21
-    /// The three messages of a handshake inside the session, and the answer to the last.
+    /// The three messages of a re-handshake inside the session, and the acknowledgement of the last one.
     case rekey1 = 0x30
     case rekey2 = 0x31
     case rekey3 = 0x32
     case rekeyed = 0x33
     /// A `PolicyMessage`. A peer that doesn't know it skips it, and keeps the policy that it has.
     case policy = 0x80
-    /// Number of the sender's trust bundle.
+    /// The sequence number of the sender's trust bundle.
     case bundle = 0x81
-    /// The callee's port that the next datagrams of the stream come from, or go to. A peer that doesn't know it takes
-    /// them for the asked port's.
+    /// The callee's port that the stream's subsequent datagrams come from or go to. A peer that doesn't know this frame assumes
+    /// the original port.
     case port = 0x82
-    /// A descriptor comes with these bytes: the connection that the stream is about. Between sidecars of one host.
+    /// Accompanies the descriptor of the stream's connection. Used only between sidecars on the same host.
     case socket = 0x83
-    /// Facts that only the callee's sidecar can know of such a stream, before it ends it.
+    /// The callee sidecar's `FlowAccount` for a stream whose socket was passed to it, sent before it closes the stream.
     case account = 0x84
     /// The sender's `InstanceStatement`. A peer that doesn't know it sees the sender at its workload's address.
     case instance = 0x85
@@ -56,7 +56,7 @@ package struct FrameHeader: Hashable, Sendable {
     package static let bodyBytesMaximum =
         Limits.recordBytesMaximum - 2 - byteCount - AEAD.tagByteCount
 
-    /// As on the wire; unknown ones occur.
+    /// The raw frame type, which may be one that this version doesn't know.
     package let type: UInt8
     package let stream: StreamID
     package let count: Int
@@ -79,7 +79,7 @@ package struct FrameHeader: Hashable, Sendable {
     func withBytes<Result, Failure: Error>(
         _ body: (UnsafeRawBufferPointer) throws(Failure) -> Result
     ) throws(Failure) -> Result {
-        // A word of 8 bytes, of which the last 7 are the header.
+        // Build an 8-byte word whose last 7 bytes are the header.
         let word =
             UInt64(type) << 48 | UInt64(stream.number) << 16 | UInt64(UInt16(truncatingIfNeeded: count))
         var bytes = word.bigEndian
@@ -89,14 +89,14 @@ package struct FrameHeader: Hashable, Sendable {
     }
 }
 
-/// Frames that wait to be sealed, cut into records.
+/// The frames waiting to be encrypted, grouped into records.
 ///
-/// Small frames of all streams gather here during a turn of the event loop, and leave in one record.
+/// Small frames from all streams accumulate here during an event loop iteration, and are sent in one record.
 struct PendingFrames {
     /// A pending record: where its plaintext ends in `bytes`.
     struct Record {
         var end: Int
-        /// The frame that ends it was the last under the sending key.
+        /// Whether this is the last record to be encrypted with the current sending key.
         var endsKey = false
     }
 
@@ -110,7 +110,7 @@ struct PendingFrames {
     /// The frames' size on the wire.
     var sealedByteCount: Int { bytes.count + records.count * (2 + AEAD.tagByteCount) }
 
-    /// Room in `bytes` that is kept for the next turn; more is given back.
+    /// The maximum buffer capacity that is retained for the next event loop iteration. A larger buffer is freed.
     static let retainedBytesMaximum = 32 << 10
 
     mutating func append(
@@ -134,7 +134,7 @@ struct PendingFrames {
         body.withUnsafeBytes { append(type, stream, $0) }
     }
 
-    /// Later frames are sealed under the next key.
+    /// Marks the last record as the final one for the current key, so that later frames are encrypted with the next key.
     mutating func endKey() { records[records.count - 1].endsKey = true }
 
     mutating func removeAll() {

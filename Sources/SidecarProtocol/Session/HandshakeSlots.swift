@@ -1,31 +1,29 @@
-// Slots for connections that haven't finished a handshake: a listener's defence against unauthenticated peers.
+// Limits the connections that haven't finished a handshake, to protect a listener from unauthenticated peers.
 //
 // Theory of operation
 //
 //   accepted ──▶ silent ──▶ handshaking ──▶ (established: `leave`)
 //
-//   A connection is silent until its first flight has come, with a tag that only members of the domain can
-//   make: an honest peer sends it in its first packet, so that it is silent for one turn of the event loop or,
-//   where a packet is lost, for a retransmission. What an unauthenticated peer can hold is therefore the silent slots
-//   alone, and it never finds them full: the newest comes in, and the oldest goes. A source beyond its own
-//   share loses its own oldest; where all slots are taken, the source with the most of them does. So
-//   somebody with one address pushes out only themselves, and somebody with many pushes out those with
-//   many.
+//   A connection is silent until its first handshake message arrives with a tag that only members of the domain
+//   can compute. A legitimate peer sends it in its first packet, and so is silent for one event loop iteration, or
+//   for one retransmission. An unauthenticated peer can therefore occupy only silent slots, and these never block
+//   a new connection, because an old one is evicted. A source that exceeds its share loses its own oldest
+//   connection. If all slots are in use, the source with the most connections does. An attacker with one address
+//   thus evicts only itself, and one with many addresses evicts the sources that have many connections.
 //
-//   The rate bounds what a source costs in sockets and events, before any session is made. This host's
-//   own addresses have neither a rate nor a share: all of its sidecars have them, and may be slow to say
-//   something when many start at once.
+//   A per-source rate limit bounds the cost in sockets and events before any session is created. Loopback
+//   addresses have no rate limit and no per-source share, because all of the host's sidecars use them and may be
+//   slow to send when many start together.
 //
-//   A handshaking connection has the handshake's time, `Limits.handshakeTimeout`; when their slots are full, the
-//   oldest of them goes.
+//   A handshake may take up to `Limits.handshakeTimeout`. If the handshaking slots are full, the oldest is evicted.
 
 import Identity
 import Primitives
 
-/// Where a connection comes from: an IPv4 address, or an IPv6 network of 64 bits, of which anyone may
-/// have all addresses.
+/// The source of a connection, for rate limiting: an IPv4 address, or an IPv6 /64 network, because one party may own all of its
+/// addresses.
 package struct ConnectionSource: Hashable, Sendable {
-    /// The address, or the network's upper half.
+    /// The IPv4 address, or the upper 64 bits of the IPv6 address.
     private let number: UInt64
     private let isIPv4: Bool
     package let isLoopback: Bool
@@ -47,9 +45,9 @@ package struct ConnectionSource: Hashable, Sendable {
 
 package struct HandshakeSlots<Connection: Hashable> {
     package enum Verdict: Equatable {
-        /// Close these, and go on.
+        /// The connection is admitted. The listed connections were evicted and must be closed.
         case enters(closing: [Connection])
-        /// The source connects too often: close the connection.
+        /// The source has exceeded its rate limit, so the connection must be closed.
         case tooOften
     }
 
@@ -60,13 +58,13 @@ package struct HandshakeSlots<Connection: Hashable> {
     }
 
     private let capacity: HandshakeCapacity
-    /// The oldest first.
+    /// The connections that haven't sent a valid first handshake message yet, oldest first.
     private var silent: [Slot] = []
-    /// The number of silent connections of each source; no entry is 0.
+    /// The number of silent connections per source. Sources with none have no entry.
     private var shares: [ConnectionSource: Int] = [:]
     private var handshaking: [Connection] = []
     private var rates: [ConnectionSource: TokenBucket] = [:]
-    /// When idle sources were last forgotten.
+    /// The time at which idle sources were last removed from `rates`.
     private var sweptAt: MonotonicTime?
 
     package init(capacity: HandshakeCapacity = HandshakeCapacity()) { self.capacity = capacity }
@@ -74,7 +72,7 @@ package struct HandshakeSlots<Connection: Hashable> {
     package var silentCount: Int { silent.count }
     package var handshakingCount: Int { handshaking.count }
 
-    /// A connection was accepted.
+    /// Registers a newly accepted connection, unless its source has exceeded the rate limit.
     package mutating func enter(
         _ connection: Connection, from source: ConnectionSource, at now: MonotonicTime
     ) -> Verdict {
@@ -82,7 +80,7 @@ package struct HandshakeSlots<Connection: Hashable> {
             ? .enters(closing: hold(connection, from: source, at: now)) : .tooOften
     }
 
-    /// Gives a connection that is within its source's rate a silent slot.
+    /// Gives a slot to a connection that has passed the rate limit and hasn't sent its first handshake message yet.
     ///
     /// - Returns: the connections to evict.
     package mutating func hold(
@@ -100,23 +98,23 @@ package struct HandshakeSlots<Connection: Hashable> {
         return closing
     }
 
-    /// The connection's first flight has come, and its tag is right.
+    /// Moves a connection to a handshaking slot after its first message has arrived with a valid tag.
     ///
-    /// - Returns: the connection to evict.
+    /// - Returns: the connection to evict, if any.
     package mutating func beginHandshake(_ connection: Connection) -> Connection? {
         guard let index = silent.firstIndex(where: { $0.connection == connection }) else { return nil }
         return admit(removeSilent(at: index).connection)
     }
 
-    /// A connection whose first flight is known to be right as it comes.
+    /// Gives a handshaking slot to a connection whose first message is already known to be valid.
     ///
-    /// - Returns: the connection to evict.
+    /// - Returns: the connection to evict, if any.
     package mutating func admit(_ connection: Connection) -> Connection? {
         handshaking.append(connection)
         return handshaking.count > capacity.handshaking ? handshaking.removeFirst() : nil
     }
 
-    /// - Returns: the connections that were silent for a handshake's time; they have no slot any longer.
+    /// Removes and returns the connections that have been silent for `Limits.handshakeTimeout`.
     package mutating func expire(at now: MonotonicTime) -> [Connection] {
         var expired: [Connection] = []
         while let oldest = silent.first, now - oldest.since >= Limits.handshakeTimeout {
@@ -125,7 +123,7 @@ package struct HandshakeSlots<Connection: Hashable> {
         return expired
     }
 
-    /// Takes all silent connections out.
+    /// Removes and returns all connections that are still waiting for their first handshake message.
     package mutating func leaveAll() -> [Connection] {
         defer {
             silent = []
@@ -134,9 +132,9 @@ package struct HandshakeSlots<Connection: Hashable> {
         return silent.map(\.connection)
     }
 
-    /// The connection is established, or closed.
+    /// Frees the slot of a connection that is established or closed.
     ///
-    /// - Returns: whether it had a slot until now.
+    /// - Returns: whether the connection had a slot.
     @discardableResult
     package mutating func leave(_ connection: Connection) -> Bool {
         if let index = silent.firstIndex(where: { $0.connection == connection }) {
@@ -167,19 +165,21 @@ package struct HandshakeSlots<Connection: Hashable> {
         return silent.first { shares[$0.source] == most }?.source
     }
 
-    /// Takes a token from the source's rate limit.
+    /// Consumes a token from the source's rate limit. Returns false if the limit is exceeded.
     package mutating func isInTime(_ source: ConnectionSource, at now: MonotonicTime) -> Bool {
         guard !source.isLoopback else { return true }
         if rates[source] == nil, rates.count >= capacity.sources {
             sweep(at: now)
-            // So many sources at once are no single one's flood; the slots' own limits hold.
+            // If the table is still full, admit the connection. So many sources aren't a single-source flood, and the slot limits
+            // still apply.
             guard rates.count < capacity.sources else { return true }
         }
         let allowance = TokenBucket(burst: Limits.handshakesBurst, perSecond: Limits.handshakesPerSecond)
         return rates[source, default: allowance].take(at: now)
     }
 
-    /// Throttled, since a sweep visits all rates and unauthenticated peers may be many.
+    /// Removes idle sources from the rate table. This runs at most every 100 ms, because it visits every entry and there may be
+    /// many unauthenticated peers.
     private mutating func sweep(at now: MonotonicTime) {
         if let sweptAt, now - sweptAt < .milliseconds(100) { return }
         sweptAt = now
@@ -187,7 +187,7 @@ package struct HandshakeSlots<Connection: Hashable> {
     }
 }
 
-/// The slots of one listener, as one value, so that tests reach the limits sooner.
+/// The slot limits of one listener, grouped so that tests can use smaller ones.
 package struct HandshakeCapacity: Hashable, Sendable {
     package var silent = Limits.silentConnectionsMaximum
     package var silentOfOneSource = Limits.silentConnectionsOfOneSourceMaximum

@@ -1,10 +1,11 @@
-// ML-KEM-768 beside X25519, inside a handshake's proofs: a recorded session stays secret unless both are broken.
+// Hybrid key agreement: ML-KEM-768 in addition to X25519, carried in the handshake's identity proofs. A recorded session stays
+// secret unless both are broken.
 //
-//   message 2   the responder's proof has a fresh encapsulation key, where it can make one
-//   message 3   the initiator's proof has a ciphertext for that key, where it can make one
+//   message 2   the responder's proof has a fresh encapsulation key, if it supports ML-KEM
+//   message 3   the initiator's proof has a ciphertext for that key, if it supports ML-KEM
 //
-// Where both were sent, both sides do MixKey with the secret before Split. The proofs are sealed, so nobody between the two
-// can take either field out.
+// If both were sent, both sides pass the shared secret to MixKey before Split. The proofs are encrypted and authenticated, so an
+// intermediary can't remove either field.
 
 import Identity
 import Primitives
@@ -13,27 +14,31 @@ package struct HybridAgreement {
     private let library: () -> MLKEM?
     private let makeSeed: (Int) -> SecretBytes
 
-    /// X25519 alone.
+    /// An agreement with ML-KEM disabled, which uses X25519 alone.
     package static var off: HybridAgreement {
         HybridAgreement(library: { nil }, makeSeed: { SecretBytes(count: $0) { _ in } })
     }
 
+    /// Creates a hybrid agreement.
+    ///
     /// - Parameters:
-    ///   - library: called only once a peer has shown that it knows our key, or has offered its own.
-    ///   - makeSeed: so many fresh random bytes.
+    ///   - library: returns the ML-KEM implementation. Called only after a peer has shown that it knows our key, or has offered
+    ///     its own.
+    ///   - makeSeed: returns the given number of fresh random bytes.
     package init(library: @escaping () -> MLKEM?, makeSeed: @escaping (Int) -> SecretBytes) {
         self.library = library
         self.makeSeed = makeSeed
     }
 
-    /// Puts the responder's key into its proof.
+    /// Generates the responder's ML-KEM key pair and puts its public key into the proof. Returns nil if ML-KEM is unavailable.
     func offer(in own: inout PeerProof) -> MLKEM.KeyPair? {
         let pair = library().flatMap { MLKEM.KeyPair($0, seed: makeSeed(64)) }
         own.encapsulation = pair?.publicKey
         return pair
     }
 
-    /// Puts the initiator's ciphertext into its proof, and returns the secret.
+    /// Encapsulates a secret to the responder's key, puts the ciphertext into the initiator's proof, and returns the secret.
+    /// Returns nil unless both sides support ML-KEM.
     func answer(_ theirs: PeerProof, in own: inout PeerProof) throws(SessionError) -> SecretBytes? {
         guard let key = theirs.encapsulation, let kem = library() else { return nil }
         guard let (ciphertext, secret) = kem.encapsulate(to: key, seed: makeSeed(32)) else {
@@ -43,7 +48,7 @@ package struct HybridAgreement {
         return secret
     }
 
-    /// The responder's secret.
+    /// Decapsulates the shared secret from the initiator's proof, at the responder. Returns nil if ML-KEM isn't in use.
     static func secret(in theirs: PeerProof, for pair: MLKEM.KeyPair?) throws(SessionError) -> SecretBytes? {
         guard let pair, let ciphertext = theirs.encapsulation else { return nil }
         guard let secret = pair.decapsulate(ciphertext) else {

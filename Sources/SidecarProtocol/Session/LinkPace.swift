@@ -1,13 +1,14 @@
-// How much a sender queues on a TCP connection, and whether that needs another congestion control. Pure.
+// Decides how much a sender queues on a TCP connection, and whether the connection should switch to BBR. The logic does no I/O.
 //
 // Theory of operation
 //
-//   All flows between two workloads share one connection, so a small request waits behind whatever is queued. A turn is
-//   therefore 5 ms of the connection's rate, and only about two turns are queued.
+//   All flows between two workloads share one connection, so a small request waits behind whatever is queued. Each
+//   flow's turn is therefore limited to 5 ms at the connection's rate, and only about two turns are queued.
 //
-//   They also share one congestion window, which cubic halves at every loss. A loss while the round trip is near its minimum
-//   comes from the link, and not from a full queue. After two of those the connection uses BBR, which doesn't slow down for them.
-//   Other connections keep the host's own, since BBR doubles the slowest answers on a thin link without loss.
+//   The flows also share one congestion window, which CUBIC reduces at every loss. A loss while the round trip is near
+//   its minimum comes from the link, not from a full queue. After two such losses the connection switches to BBR, which
+//   doesn't slow down for them. Other connections keep the host's default, because BBR doubles the worst response
+//   times on a slow, lossless link.
 
 import Primitives
 
@@ -30,14 +31,15 @@ package struct LinkPace: Sendable {
         }
     }
 
-    /// A turn fits into one record, and that into one of the kernel's largest packets; 64 KiB would need two of each.
+    /// The maximum number of bytes that one flow sends per turn. It fits into one record and one of the kernel's largest packets,
+    /// whereas 64 KiB would need two of each.
     package static let turnBytesMaximum = 65_000
     package static let turnBytesMinimum = 4_096
     private static let turn = MonotonicTime.Duration.milliseconds(5)
-    /// On shorter paths cubic recovers from a loss at once.
+    /// The minimum round trip at which BBR is considered. On shorter paths, CUBIC recovers from a loss almost immediately.
     private static let longRoundTrip = MonotonicTime.Duration.milliseconds(5)
 
-    /// The bytes that one flow sends before the next one may.
+    /// The number of bytes that one flow may send before the next flow gets its turn.
     package private(set) var turnBytes: Int = LinkPace.turnBytesMaximum
     private var readAt: MonotonicTime?
     private var retransmissions: UInt32 = 0
@@ -46,13 +48,13 @@ package struct LinkPace: Sendable {
     package init() {}
 
     package var isSlow: Bool { turnBytes < LinkPace.turnBytesMaximum }
-    /// Stays true for the connection's life.
+    /// Whether the connection should use BBR. Once true, it stays true.
     package var wantsBBR: Bool { lossesWithoutQueue >= 2 }
 
     package func isDue(at now: MonotonicTime) -> Bool { readAt.map { $0 + LinkPace.turn <= now } ?? true }
 
     package mutating func take(_ reading: Reading, at now: MonotonicTime) {
-        // The first reading can't tell when the earlier losses were.
+        // Ignore losses in the first reading, because it doesn't show when they happened.
         let hasLost: Bool = readAt != nil && reading.retransmissions != retransmissions
         readAt = now
         retransmissions = reading.retransmissions

@@ -1,8 +1,8 @@
-/// How the connection under a session came about.
+/// How a session's underlying connection was established.
 package enum LinkPath: String, Hashable, Sendable {
     case direct
-    /// The callee couldn't be connected to, and connected to the caller.
+    /// The callee was unreachable, so it connected to the caller on request.
     case calledBack = "called back"
-    /// Through a host that both can connect to.
+    /// The connection passes through a relay host that both ends can reach.
     case relayed
 }

@@ -1,24 +1,23 @@
-// A session between the nodes of two hosts: announcements, their certificates and tombstones, and nothing
-// else.
+// A session between the nodes of two hosts, which carries node messages such as announcements, certificates and tombstones.
 //
 // Theory of operation
 //
-//   A seed is known by its address only, so the handshake is XX, and the tag of its first flight is made
-//   with the domain's discovery key: a peer without it gets no answer, and costs one hash.
+//   A seed is known only by its address, so the handshake is Noise XX. The tag of the first flight is keyed with the
+//   domain's discovery key, so a peer without that key costs one hash and gets no response.
 //
 //   initiator                                    responder
-//   preamble, e, tag             ─────────▶      pattern XX? domain ours? tag right? version in common?
+//   preamble, e, tag             ─────────▶      pattern XX? our domain? valid tag? common version?
 //                                ◀─────────      e ee s es {versions, host's certificate, its issuer's}
-//   a host's certificate, in order
-//   s se {versions, certificate, issuer's} ──▶   a host's certificate, in order
+//   valid host certificate?
+//   s se {versions, certificate, issuer's} ──▶   valid host certificate?
 //   established                                  established
 //
-//   After the first flight everything has two bytes of length before it: messages 2 and 3, and then
-//   records. A record is one NodeMessage, sealed; an empty one says only that its sender lives.
+//   After the first flight, everything has a 2-byte length prefix: messages 2 and 3, and then the records. A record
+//   is one encrypted NodeMessage, or is empty as a keepalive.
 //
-//   The session does no I/O. Its owner hands it bytes as they come, takes `takeOutput` to the wire, and
-//   calls `passTime` at `nextDeadline`. It ends by an error, always: after `Limits.rekeyInterval`, or when
-//   the peer's certificate ends, it ends too, and the dialling side dials again under new keys.
+//   The session does no I/O. Its owner passes in received bytes, sends the result of `takeOutput`, and calls
+//   `passTime` at `nextDeadline`. A session always terminates by throwing an error. It does so at the latest after
+//   `Limits.rekeyInterval` or when the peer's certificate expires, and the dialling side then reconnects with new keys.
 
 import Identity
 import Primitives
@@ -36,31 +35,31 @@ package struct NodeSession {
     private let credential: Credential
     private let makeEphemeral: () -> X25519KeyPair
     private var transport: NoiseTransport?
-    /// The other host's certificate, once established.
+    /// The other host's certificate, or nil until the session is established.
     package private(set) var peer: Certificate?
     package private(set) var peerIssuer: Certificate?
-    /// Whether either end is a guest, once established.
+    /// Whether either end is a guest container. Valid once the session is established.
     package private(set) var hasGuest: Bool = false
     /// Statements about managers from the peer's handshake, even if the peer wasn't trusted. They are unverified.
     package private(set) var offeredStatements: [[UInt8]] = []
-    /// The other host's time, from its handshake; also where only the clocks kept it from being trusted.
+    /// The other host's certificate and its time, from the handshake. Also set if the handshake failed only because of clock skew.
     package private(set) var peerClock: (host: Certificate, time: WallTime)?
-    /// Buffered input: less than one unit.
+    /// The received bytes of an incomplete message or record.
     private var input: [UInt8] = []
     private var output: [UInt8] = []
 
-    // Clocks.
+    // Timestamps for the handshake timeout, keepalives and the session's expiry.
     private let start: MonotonicTime
     private var lastSent: MonotonicTime
     private var lastHeard: MonotonicTime
     private var end: MonotonicTime?
-    /// The rate limit of records: a store full of announcements at once, and then a steady few.
+    /// The rate limit on received records. It allows a burst as large as a full announcement store, and then a low steady rate.
     private var allowance = TokenBucket(
         burst: Limits.nodeRecordsBurst, perSecond: Limits.nodeRecordsPerSecond)
 
-    /// The dialling side. The first flight waits in the output at once.
+    /// Creates the dialling side of a session. The first handshake message is immediately available from `takeOutput`.
     ///
-    /// - Parameter credential: a host's.
+    /// - Parameter credential: this host's credential.
     package init(
         dialling credential: Credential, makeEphemeral: @escaping () -> X25519KeyPair, at now: Now
     ) throws(SessionError) {
@@ -79,7 +78,7 @@ package struct NodeSession {
         phase = .awaitingMessage2(state)
     }
 
-    /// The accepting side.
+    /// Creates the accepting side of a session.
     package init(
         accepting credential: Credential, makeEphemeral: @escaping () -> X25519KeyPair, at now: Now
     ) {
@@ -97,7 +96,7 @@ package struct NodeSession {
         phase = .awaitingFirstFlight
     }
 
-    /// The issuer whose certificate this end shows.
+    /// The issuer certificate that this end presents.
     package var ownIssuer: Certificate? { credential.chain.first }
 
     package var isEstablished: Bool {
@@ -105,13 +104,13 @@ package struct NodeSession {
         return false
     }
 
-    /// Whether the peer's first flight has come, with the right tag, and nothing after it.
+    /// Whether the peer's first handshake message has arrived with a valid tag, and its last one is still awaited.
     package var hasFirstFlight: Bool {
         if case .awaitingMessage3 = phase { return true }
         return false
     }
 
-    /// The bytes to send now.
+    /// Removes and returns the bytes that are ready to be sent.
     package mutating func takeOutput() -> [UInt8] {
         defer { output = [] }
         return output
@@ -119,7 +118,7 @@ package struct NodeSession {
 
     // MARK: Receiving
 
-    /// - Returns: what the peer says, in order.
+    /// Processes received bytes, and returns the peer's complete messages in order.
     package mutating func receive(
         _ bytes: [UInt8], at now: Now
     ) throws(SessionError) -> [NodeMessage] {
@@ -139,7 +138,7 @@ package struct NodeSession {
         return messages
     }
 
-    /// Where the next whole unit lies, without its length; nil while some of it is missing.
+    /// Returns the range of the next complete message or record in `input`, without its length prefix. Returns nil if it is incomplete.
     private func nextUnit(from start: Int) throws(SessionError) -> Range<Int>? {
         let lengths: ClosedRange<Int>
         switch phase {
@@ -197,7 +196,7 @@ package struct NodeSession {
 
     // MARK: Sending
 
-    /// Seals a message into the output. Nothing can be sent before the session is established.
+    /// Encrypts a message into the output. Throws if the session isn't established yet.
     package mutating func send(_ message: NodeMessage, at now: Now) throws(SessionError) {
         try seal(message.encoded(), at: now)
     }
@@ -214,13 +213,13 @@ package struct NodeSession {
         lastSent = now.monotonic
     }
 
-    /// Appends a unit with its length prefix.
+    /// Appends a handshake message or record to the output, with its length prefix.
     private mutating func appendUnit(_ unit: [UInt8]) {
         output.appendBigEndian(UInt16(truncatingIfNeeded: unit.count))
         output += unit
     }
 
-    // MARK: Time
+    // MARK: Timers
 
     private var pingInterval: MonotonicTime.Duration {
         hasGuest ? Limits.guestPingInterval : Limits.pingDuration
@@ -303,7 +302,7 @@ extension NodeSession {
         do { return try state.writeMessage(payload: payload) } catch { throw .handshake(error) }
     }
 
-    /// The peer's identity, if it is another host of our domain.
+    /// Verifies the peer's proof and returns its identity. Throws unless the peer is another host of our domain.
     private mutating func verify(
         _ proof: PeerProof, _ state: HandshakeState, at now: Now
     ) throws(SessionError) -> VerifiedIdentity {

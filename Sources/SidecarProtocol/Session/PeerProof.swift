@@ -1,18 +1,18 @@
-// Each side's proof of identity in a handshake: message 2 (the responder's) and message 3.
+// The proof of identity that each side sends in a handshake: the responder in message 2, and the initiator in message 3.
 
 import Identity
 import Primitives
 
-/// Canonical CBOR: 0 and 1 the range of versions, 2 the leaf, 3 its chain (one issuer), 64 further ciphers of
-/// records, where there are any, 66 ML-KEM's key or ciphertext; between nodes 100, the statements about managers, and 180, the
-/// sender's time.
+/// A handshake payload, encoded as a canonical CBOR map with these keys: 0 and 1, the version range; 2, the leaf; 3, its chain
+/// (one issuer); 64, any additional record ciphers; 66, the ML-KEM key or ciphertext. Nodes add 100, the statements about
+/// managers, and 180, the sender's time.
 struct PeerProof {
     var versions: ClosedRange<UInt8>
     var certificate: [UInt8]
     /// The issuer's certificate.
     var issuer: [UInt8]
     var ciphers: RecordCiphers
-    /// See `HybridAgreement`.
+    /// The responder's ML-KEM encapsulation key, or the initiator's ciphertext. See `HybridAgreement`.
     var encapsulation: [UInt8]?
     var statements: [[UInt8]] = []
     var time: WallTime?
@@ -45,7 +45,7 @@ struct PeerProof {
             guard lowest <= highest else { throw CBORError.unexpected(field: "versions") }
             versions = lowest...highest
             certificate = try fields.bytes(2, "certificate")
-            // The root is known to the reader, and there is one issuer between.
+            // The chain must consist of exactly one issuer, because the reader already has the root.
             let issuers = try fields.byteStrings(3, "chain")
             guard issuers.count == 1 else { throw CBORError.unexpected(field: "chain") }
             issuer = issuers[0]
@@ -56,11 +56,12 @@ struct PeerProof {
         } catch { throw .handshakePayload(error) }
     }
 
-    /// The peer's identity, once its certificate is known to be of our domain, in force, and the handshake's own.
+    /// Returns the peer's identity, after verifying that its certificate belongs to our domain, is currently valid, and contains
+    /// the handshake's static key.
     ///
     /// - Parameters:
-    ///   - staticKey: the key that the handshake proved.
-    ///   - expected: who the peer must be, where that is known.
+    ///   - staticKey: the key that the handshake authenticated.
+    ///   - expected: the identity that the peer must have, if known.
     func verified(
         by bundle: TrustBundle, staticKey: X25519PublicKey, expected: SPIFFEIdentity.Subject?,
         at now: WallTime

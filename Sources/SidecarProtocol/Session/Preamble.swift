@@ -1,8 +1,8 @@
-// The first bytes of a session: which mesh, which version, which domain, and a tag that proves, before
-// any Diffie-Hellman, that the sender knows whom it is talking to.
+// The first bytes of a session: the protocol, version and domain, and a tag that proves, before any Diffie-Hellman operation,
+// that the sender knows whom it is talking to.
 //
 //   offset  0  magic "MESH"
-//           4  pattern: 0 XK, 1 XX, 2 NNpsk0, 3 none: a connection that was asked for
+//           4  pattern: 0 XK, 1 XX, 2 NNpsk0, 3 none (a callback connection)
 //           5  lowest and highest version offered
 //           7  version chosen
 //           8  domain id, 32 bytes
@@ -10,13 +10,13 @@
 //          56  message 1 of the handshake: 48 bytes (XK, NNpsk0) or 32 (XX)
 //              tag, 16 bytes
 //
-// A side that connects because it was asked to (`CallNumber`) says nothing else: the number stands in the topic's
-// place, and the other end begins the handshake.
+// A peer that connects in response to a callback request sends nothing more. It puts the request's `CallNumber` in the topic
+// field, and the other end starts the handshake.
 //
-// The first 56 bytes are the handshake's prologue: changing one of them makes the first message that is sealed
-// unreadable. The tag is a keyed BLAKE2b over everything before it. Its key comes from the responder's static key (XK),
-// from the domain's discovery key (XX, none) or from a join token (NNpsk0), so an unauthenticated peer who scans ports,
-// or floods them with first messages, costs one hash and gets no answer.
+// The first 56 bytes are the handshake's prologue, so changing any of them makes the first encrypted message undecryptable. The
+// tag is a keyed BLAKE2b hash of all preceding bytes. Its key is derived from the responder's static key (XK), the domain's
+// discovery key (XX, none) or a join token (NNpsk0). An unauthenticated peer that scans or floods ports therefore costs one hash
+// and gets no response.
 
 import Identity
 import Primitives
@@ -25,12 +25,13 @@ package struct Preamble: Hashable, Sendable {
     package enum Pattern: UInt8, Hashable, Sendable {
         case xk = 0
         case xx = 1
-        /// A host that joins: it knows nothing but a join token.
+        /// The NNpsk0 handshake of a joining host, which has only a join token.
         case invitation = 2
-        /// The other end has asked for this connection, and begins the handshake.
+        /// A callback connection: the other end has requested it, and starts the handshake.
         case called = 3
 
-        /// An ephemeral key, and but for XX the tag of an empty payload.
+        /// The size of the first handshake message: an ephemeral key and, except for XX, the authentication tag of an empty
+        /// payload. A callback has none.
         var messageByteCount: Int {
             switch self {
             case .xk, .invitation: 48
@@ -41,10 +42,10 @@ package struct Preamble: Hashable, Sendable {
     }
 
     package static let magic = Array("MESH".utf8)
-    /// Without message 1 and tag.
+    /// The size of the preamble in bytes, excluding the first handshake message and the tag.
     package static let byteCount = 56
     package static let tagByteCount = 16
-    /// The versions that this program speaks.
+    /// The wire protocol versions that this build supports.
     package static let versions: ClosedRange<UInt8> = 1...1
 
     package let pattern: Pattern
@@ -69,14 +70,14 @@ package struct Preamble: Hashable, Sendable {
     }
 }
 
-/// Preamble, message 1 and tag, as they arrived.
+/// The first bytes received on a connection: the preamble, the first handshake message and the tag.
 package struct FirstFlight: Hashable, Sendable {
     package let preamble: Preamble
     package let message: [UInt8]
     private let signed: [UInt8]
     private let tag: [UInt8]
 
-    /// The tag as two numbers, which take no memory of their own.
+    /// The 16-byte tag as two integers, which need no heap allocation.
     struct Tag: Hashable {
         let high: UInt64
         let low: UInt64
@@ -88,7 +89,7 @@ package struct FirstFlight: Hashable, Sendable {
         }
     }
 
-    /// The bytes that a first flight has, or nil while too few are there to tell.
+    /// Returns the total length of the first flight that begins with `start`, or nil if too few bytes have arrived to tell.
     package static func byteCount(_ start: UnsafeRawBufferPointer) throws(SessionError) -> Int? {
         guard zip(start, Preamble.magic).allSatisfy(==) else { throw .malformedPreamble }
         guard start.count > 4 else { return nil }
@@ -111,7 +112,9 @@ package struct FirstFlight: Hashable, Sendable {
         tag = Array(bytes[(count - Preamble.tagByteCount)...])
     }
 
-    /// - Parameter key: of `tagKey`.
+    /// Returns the encoded preamble and first handshake message, followed by their tag.
+    ///
+    /// - Parameter key: the tag's key, such as the result of `tagKey`.
     package static func encode(_ preamble: Preamble, message: [UInt8], key: [UInt8]) -> [UInt8] {
         let signed = preamble.encoded + message
         return signed + BLAKE2b.hash(signed, key: key, count: Preamble.tagByteCount)
@@ -131,6 +134,6 @@ package struct FirstFlight: Hashable, Sendable {
 }
 
 extension Limits {
-    /// Versions of the wire that this build speaks.
+    /// The wire protocol versions that this build supports.
     package static let wireVersions = Preamble.versions
 }

@@ -1,7 +1,7 @@
 import Identity
 
-/// The ciphers that a side can use for records beside ChaChaPoly, which everybody can, as its proof in a handshake
-/// states them. Bits without a name here are another version's.
+/// The record ciphers that a peer supports in addition to the mandatory ChaChaPoly, as listed in its handshake. Unnamed bits
+/// belong to other versions.
 package struct RecordCiphers: OptionSet, Hashable, Sendable {
     package let rawValue: UInt64
 
@@ -9,10 +9,10 @@ package struct RecordCiphers: OptionSet, Hashable, Sendable {
 
     package static let aesGCM = RecordCiphers(rawValue: 1)
 
-    /// The ciphers that this processor has instructions for. Without them ChaChaPoly is the quicker one.
+    /// The optional ciphers for which this processor has hardware instructions. Without them, ChaChaPoly is faster.
     package static var ofThisProcessor: RecordCiphers { NoiseCipher.aesGCM.isAvailable ? .aesGCM : [] }
 
-    /// The cipher that both sides use once each knows the other's set.
+    /// Returns the record cipher to use with a peer that supports `other`: AES-GCM if both sides do, and otherwise ChaChaPoly.
     func choice(with other: RecordCiphers) -> NoiseCipher {
         intersection(other).contains(.aesGCM) ? .aesGCM : .chaChaPoly
     }

@@ -1,21 +1,21 @@
-// A new handshake inside the session: new ephemeral keys, and new static keys and certificates where a
-// side has been given some.
+// The state of a re-handshake inside a session. It replaces the ephemeral keys, and presents a side's new static key and
+// certificate if it has them.
 //
-//   one that begins                            the other
+//   rekey initiator                            rekey responder
 //   REKEY1: e es                  ─────────▶
 //                                 ◀─────────   REKEY2: e ee {versions, leaf, chain}
-//   REKEY3: s se {versions, leaf, ─────────▶   the last frame of its record; receives under the new key
-//   chain}; sends under the new key            from the next record
+//   REKEY3: s se {versions, leaf, ─────────▶   the last frame of its record; receives with the new key
+//   chain}; sends with the new key             from the next record
 //                                 ◀─────────   REKEYED: the last frame of its record
-//   receives under the new key                 sends under the new key
+//   receives with the new key                  sends with the new key
 //   from the next record
 //
-// TCP keeps the records in order, so that both sides change keys at the same record, and no flow sees anything of it.
-// The pattern is XK: the side that begins knows the other's static key from the handshake before. So only the one that
-// begins can show a new key, and one that got a new key begins. The prologue binds it to the session that it renews.
+// TCP keeps the records in order, so both sides change keys at the same record and flows aren't affected. The pattern is XK,
+// because the initiator knows the other side's static key from the previous handshake. Only the initiator can therefore present a
+// new key, so a side that gets one starts a rekey. The prologue binds the handshake to the session that it renews.
 //
-// If both begin at once, the one whose current static key is the lower goes on, and the other forgets
-// its own; having still something to show, it begins again afterwards.
+// If both sides start simultaneously, the one with the lower current static key continues. The other abandons its attempt, and
+// starts again afterwards if it still has a new credential to present.
 
 import Identity
 
@@ -23,7 +23,7 @@ enum RekeyState {
     case idle
     case sentFirst(HandshakeState, Credential)
     case sentSecond(HandshakeState, MLKEM.KeyPair?)
-    /// Waits for REKEYED; then this transport's receiving key is in force.
+    /// REKEY3 was sent. The new receiving key takes effect after REKEYED arrives.
     case sentThird(HandshakeResult)
 
     static func prologue(firstHash: [UInt8], currentHash: [UInt8]) -> [UInt8] {

@@ -1,23 +1,23 @@
-// Deadlines of a session, and the round trip.
+// A session's timers and round-trip measurements.
 
 import Identity
 import Primitives
 
 struct SessionClocks {
     private let isInitiator: Bool
-    /// The handshake, first or repeated, must be over by then.
+    /// The time by which the current handshake or rekey must finish.
     private(set) var handshakeDeadline: MonotonicTime?
     private(set) var rekeyDue: MonotonicTime?
     private(set) var lastHeard: MonotonicTime
     private(set) var pingDue: MonotonicTime?
-    /// The ping that waits for its answer.
+    /// The number and send time of the unanswered ping that is being timed.
     private var pinged: (number: UInt64, at: MonotonicTime)?
     private var pingCount: UInt64 = 0
     /// Whether a HEAD was sent since a ping was last due.
     var hasSentHead = false
     private var sparedPings = 0
     private(set) var roundTrip: MonotonicTime.Duration?
-    /// The shortest round trip under these keys and the former ones: the path's time when nothing waits in its queues.
+    /// The shortest round trip measured in the current and the previous rekey period. It estimates the path's latency without queueing.
     private(set) var shortestRoundTrip: MonotonicTime.Duration?
     private var shortestSinceRekey: MonotonicTime.Duration?
 
@@ -32,15 +32,15 @@ struct SessionClocks {
         rekeyed(at: now)
     }
 
-    /// Either side has begun a rekey.
+    /// Starts the rekey timeout after either side has begun a rekey.
     mutating func rekeyBegan(at now: MonotonicTime) {
         handshakeDeadline = now + Limits.silenceTimeout
         rekeyDue = nil
     }
 
-    /// The responder waits a little longer, so that the two don't begin together.
+    /// Schedules the next rekey. The responder waits 60 seconds longer, so that the two sides don't start simultaneously.
     mutating func rekeyed(at now: MonotonicTime) {
-        // A path may change, so measurements expire.
+        // Discard older measurements, because the path may have changed.
         shortestRoundTrip = shortestSinceRekey ?? shortestRoundTrip
         shortestSinceRekey = nil
         handshakeDeadline = nil
@@ -57,7 +57,8 @@ struct SessionClocks {
         return pingCount
     }
 
-    /// HEADs show both ends that an idle session lives, so only each fourth ping is sent, for the round trip.
+    /// Returns true, and reschedules, if the due ping can be skipped. HEAD frames already keep an idle session alive, so only
+    /// every fourth ping is sent, to measure the round trip.
     mutating func sparesPing(at now: MonotonicTime) -> Bool {
         guard hasSentHead, pinged == nil, now - lastHeard < Limits.pingDuration, sparedPings < 3 else {
             return false
@@ -68,11 +69,12 @@ struct SessionClocks {
         return true
     }
 
-    /// A round trip in this range may be mostly a wait for a processor, while one of the two programs starts.
+    /// The range of round trips that may mostly be scheduling delay while one of the two programs starts, and so are measured again.
     private static let doubtfulNanoseconds: Range<UInt64> = 150_000..<10_000_000
     private static let firstPingsMaximum: UInt64 = 8
 
-    /// - Returns: whether to measure again at once. The first ping waited for the peer's share of the handshake.
+    /// Records the answer to a ping, and returns whether to measure again immediately. The first ping is always repeated, because
+    /// it also waited for the peer's handshake processing.
     mutating func answered(_ number: UInt64, at now: MonotonicTime) -> Bool {
         guard let ping = pinged, ping.number == number else { return false }
         pinged = nil
@@ -95,7 +97,7 @@ struct SessionClocks {
 }
 
 extension Session {
-    /// When `passTime` wants to be called next.
+    /// The time at which `passTime` must next be called.
     package var nextDeadline: MonotonicTime? { isKeyWorn ? clocks.lastHeard : clocks.next }
 
     /// Whether the current keys have reached their usage limit, and no rekey is under way.
@@ -107,7 +109,7 @@ extension Session {
             || transport?.receive.hasMet(records: records, aesBlocks: blocks) == true
     }
 
-    /// Does what is due. Throws where the peer was given its time and didn't use it.
+    /// Sends any due ping and starts any due rekey. Throws if the handshake has timed out or the peer has been silent for too long.
     package func passTime(at now: Now) throws(SessionError) {
         let time = now.monotonic
         if let deadline = clocks.handshakeDeadline, deadline <= time {
@@ -126,14 +128,13 @@ extension Session {
         if isKeyWorn { beginRekey(at: time) }
     }
 
-    /// Asks the peer for an answer with the same number, `SessionEvent.answered`. Nil before the session
-    /// is established.
+    /// Queues a ping and returns its number, which `SessionEvent.answered` later reports. Returns nil if the session isn't established.
     ///
-    /// - Parameter isLarge: 4 kB of further pings go ahead, whose answers fill packets on the way back, too. Release 0.1.0
-    ///   refuses one long ping.
+    /// - Parameter isLarge: whether to send 4 kB of filler pings first, so that packets are full in both directions. A single
+    ///   long ping isn't used, because release 0.1.0 rejects it.
     package func ping(at now: MonotonicTime, isLarge: Bool = false) -> UInt64? {
         guard isEstablished else { return nil }
-        // No measurement has the number 0.
+        // The filler pings have the number 0, which no measurement uses.
         let filler = [UInt8](repeating: 0, count: 8)
         for _ in 0..<(isLarge ? 4_096 / (FrameHeader.byteCount + filler.count) : 0) {
             pending.append(.ping, StreamID(number: 0), filler)
@@ -148,7 +149,7 @@ extension Session {
         return number
     }
 
-    /// The answer has the eight bytes that every version knows.
+    /// Answers a ping by echoing its first eight bytes, which all versions understand.
     func readPing(_ body: UnsafeRawBufferPointer) throws(SessionError) {
         guard body.count >= 8 else { throw .malformedFrame(type: FrameType.ping.rawValue) }
         pending.append(.pong, StreamID(number: 0), body.slice(0..<8))

@@ -6,8 +6,8 @@ extension Session {
     /// The length prefix before a record's ciphertext.
     package static let recordLengthByteCount = 2
 
-    /// The length of the first flight, message or record that begins with these bytes, or nil while too
-    /// few are there to tell.
+    /// Returns the total length of the first flight, handshake message or record that begins with `start`, or nil if too few
+    /// bytes have arrived to tell.
     package func unitByteCount(_ start: UnsafeRawBufferPointer) throws(SessionError) -> Int? {
         if case .awaitingFirstFlight = phase { return try FirstFlight.byteCount(start) }
         guard start.count >= 2 else { return nil }
@@ -18,12 +18,12 @@ extension Session {
         return 2 + length
     }
 
-    /// Takes one unit. A record is opened into `out`; `nextEvent` then tells what is in it.
+    /// Processes one handshake message or record. A record is decrypted into `out`, and `nextEvent` then returns its contents.
     ///
     /// - Parameters:
-    ///   - unit: exactly the bytes that `unitByteCount` asked for.
-    ///   - out: at least as many bytes, or the unit's own behind its length.
-    /// - Returns: the plaintext's length; 0 for a message of the handshake.
+    ///   - unit: exactly as many bytes as `unitByteCount` returned.
+    ///   - out: a buffer at least as large, or the bytes of `unit` after its length prefix to decrypt in place.
+    /// - Returns: the length of the plaintext, or 0 for a handshake message.
     package func receive(
         _ unit: UnsafeRawBufferPointer, into out: UnsafeMutableRawBufferPointer, at now: Now
     ) throws(SessionError) -> Int {
@@ -57,9 +57,9 @@ extension Session {
         }
     }
 
-    /// The next event of an opened record; nil at its end. Events that were already pending come first.
+    /// Returns the next event from a decrypted record, or nil at its end. Events that were already pending come first.
     ///
-    /// - Parameter cursor: 0 for a new record.
+    /// - Parameter cursor: the read offset in `plaintext`. Start at 0 for each record.
     package func nextEvent(
         in plaintext: UnsafeRawBufferPointer, cursor: inout Int, at now: Now
     ) throws(SessionError) -> SessionEvent? {
@@ -116,7 +116,7 @@ extension Session {
         case .rekey3: try readRekey3(body, isLast: range.upperBound == plaintext.count, at: now)
         case .rekeyed: try readRekeyed(isLast: range.upperBound == plaintext.count, at: now)
         case .open where FlowOpen.asksForUnknownProtocol(body):
-            // This stream is refused, and the others go on.
+            // Refuse only this stream, and keep the session open.
             try begin(header.stream)
             ControlFrame.reset(header.stream, .unreachable).encode(into: &pending)
         case .open, .accepted, .reset, .calls, .verdicts, .head, .policy, .bundle, .instance, .port, .socket,
@@ -140,7 +140,7 @@ extension Session {
             return .control(frame)
         case .port(let id, _): return try stream(id) == nil ? nil : .control(frame)
         case .accepted(let id), .account(let id, _): return try stream(id) == nil ? nil : .control(frame)
-        // The frame's descriptor has come, whatever has become of the stream.
+        // Report the frame even if its stream has closed, because its descriptor has arrived regardless.
         case .socket(let id):
             _ = try stream(id)
             return .control(frame)
@@ -154,7 +154,7 @@ extension Session {
         }
     }
 
-    /// The peer's streams have rising numbers of its own parity.
+    /// Registers a stream ID that the peer has opened. Throws unless it is higher than the previous one and has the peer's parity.
     private func begin(_ id: StreamID) throws(SessionError) {
         guard !isLocal(id), id.number > lastRemoteStream, id.number < .max - 1 else {
             throw .unexpectedStream(id)
@@ -162,7 +162,8 @@ extension Session {
         lastRemoteStream = id.number
     }
 
-    /// Nil for a stream that has ended: its last frames may still have been on their way.
+    /// Returns the stream, or nil if it has already closed, because its last frames may still have been in flight. Throws if it
+    /// was never opened.
     private func stream(_ id: StreamID) throws(SessionError) -> SessionStream? {
         if let stream = streams[id.number] { return stream }
         let hasBeen = isLocal(id) ? id.number < nextLocalStream : id.number <= lastRemoteStream
@@ -224,7 +225,8 @@ extension Session {
         return .credit(id)
     }
 
-    /// Keeps what came for a stream that isn't attached yet; the window bounds each, the session all.
+    /// Buffers data for a stream that isn't attached yet. The receive window limits each stream, and the stream is reset if the
+    /// session's total is exceeded.
     private func hold(
         _ stream: SessionStream, _ count: Int, _ change: (inout HeldPayload) -> Void
     ) -> SessionEvent? {

@@ -2,13 +2,13 @@ import Identity
 import Primitives
 
 extension Session {
-    /// Takes a new certificate and key, and shows them to the peer in a new handshake.
+    /// Adopts a new certificate and key, and presents them to the peer in a new handshake.
     package func renew(_ credential: Credential, at now: Now) {
         self.credential = credential
         beginRekey(at: now.monotonic)
     }
 
-    /// Begins a new handshake, unless one is on its way.
+    /// Starts a new handshake inside the session, unless one is in progress.
     func beginRekey(at now: MonotonicTime) {
         guard isEstablished, case .idle = rekey, let peer, let transport else { return }
         var state = HandshakeState(
@@ -16,7 +16,7 @@ extension Session {
             prologue: RekeyState.prologue(
                 firstHash: peer.handshakeHash, currentHash: transport.handshakeHash),
             s: credential.staticKey, e: makeEphemeral(), rs: peer.staticKey)
-        // Only a static key of small order fails here, and with such a one we wouldn't be established.
+        // This can fail only for a static key of small order, with which the session couldn't have been established.
         guard let message = try? state.writeMessage(payload: []) else { return }
         rekey = .sentFirst(state, credential)
         clocks.rekeyBegan(at: now)
@@ -40,7 +40,8 @@ extension Session {
         showNewCredential(at: now.monotonic)
     }
 
-    /// The peer dialled a key that has been replaced, or ours was replaced during a handshake.
+    /// Starts a rekey if the last handshake used an outdated credential, because the peer dialled a replaced key or ours was
+    /// renewed during the handshake.
     private func showNewCredential(at now: MonotonicTime) {
         guard let own, own.certificate.encoded != credential.certificate.encoded else { return }
         beginRekey(at: now)
@@ -55,7 +56,7 @@ extension Session {
         switch rekey {
         case .idle: break
         case .sentFirst:
-            // Both began. The peer decides in the same way.
+            // Both sides started a rekey. The one with the lower static key continues, and the peer applies the same rule.
             if precedes(own.staticKey.publicKey, peer.staticKey) { return }
         case .sentSecond, .sentThird: throw .unexpectedRekey
         }
@@ -82,7 +83,7 @@ extension Session {
         let payload: [UInt8]
         do { payload = try state.readMessage(Array(body)) } catch { throw .handshake(error) }
         let proof = try PeerProof(parsing: payload)
-        // Verify by the newest bundle, which may have come since the first message.
+        // Verify against the newest trust bundle, which may have arrived since the first message.
         let bundle = self.credential.bundle
         let verified = try proof.verified(
             by: bundle, staticKey: peer.staticKey, expected: peer.certificate.subject, at: now.wall)
@@ -129,7 +130,7 @@ extension Session {
         renewed(result, at: now)
     }
 
-    /// The receiving key changes with the next record; the sending key does where `pending` says.
+    /// Completes a rekey. The receiving key changes with the next record, and the sending key at the boundary marked in `pending`.
     private func renewed(_ result: HandshakeResult, at now: Now) {
         guard let peer, let transport else { return }
         nextReceive = result.transport.receive

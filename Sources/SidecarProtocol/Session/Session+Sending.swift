@@ -2,11 +2,11 @@ import Identity
 import Primitives
 
 extension Session {
-    /// Payloads up to this size are copied and leave with the small frames of this turn; larger ones
-    /// become records of their own, from where they lie.
+    /// The maximum size of a payload that is copied and sent together with other small frames. Larger payloads are encrypted
+    /// directly from their buffer into their own records.
     package static let coalescedBytesMaximum = 2_048
 
-    /// The room that `send` of a payload may take in the output, with all that is pending.
+    /// Returns the output space that `send` may need for a payload of `count` bytes, including all pending frames.
     package func room(forPayload count: Int) -> Int {
         let records = count / FrameHeader.bodyBytesMaximum + 1
         return flushByteCount + count + records * Session.recordOverhead
@@ -19,9 +19,9 @@ extension Session {
         rawOutput.count + (isEstablished ? pending.sealedByteCount : 0)
     }
 
-    /// Sends as much of `payload` as the stream has credit for.
+    /// Sends as much of `payload` as the stream's flow-control credit allows.
     ///
-    /// - Parameter out: at least `room(forPayload:)` bytes.
+    /// - Parameter out: a buffer of at least `room(forPayload:)` bytes.
     package func send(
         _ payload: UnsafeRawBufferPointer, on id: StreamID, into out: UnsafeMutableRawBufferPointer
     ) throws(SessionError) -> SendOutcome {
@@ -35,9 +35,9 @@ extension Session {
         return .sent(taken: count, written: written)
     }
 
-    /// Sends one datagram, whole. It needs no credit.
+    /// Sends one complete datagram. Datagrams aren't subject to flow control.
     ///
-    /// - Parameter out: at least `room(forPayload:)` bytes.
+    /// - Parameter out: a buffer of at least `room(forPayload:)` bytes.
     package func sendDatagram(
         _ payload: UnsafeRawBufferPointer, on id: StreamID, into out: UnsafeMutableRawBufferPointer
     ) throws(SessionError) -> SendOutcome {
@@ -48,10 +48,10 @@ extension Session {
         return .sent(taken: payload.count, written: try seal(.datagram, id, payload, into: out))
     }
 
-    /// How many more bytes the stream may send.
+    /// Returns the number of bytes that the stream's flow-control window still allows it to send.
     package func sendCredit(on id: StreamID) -> Int { streams[id.number]?.sendCredit ?? 0 }
 
-    /// Sends a control frame. `open`, and ends of streams, have calls of their own.
+    /// Queues a control frame. Streams are opened with `open` and half-closed with `finish` instead.
     package func send(_ frame: ControlFrame) {
         switch frame {
         case .reset(let stream, let reason): reset(stream, reason)
@@ -105,9 +105,10 @@ extension Session {
         return written
     }
 
-    // MARK: Sealing
+    // MARK: Encryption
 
-    /// Tells the peer why the session ends, in a last record; what else was pending is lost with the session.
+    /// Queues a final GOODBYE record that tells the peer why the session is closing. Other pending frames are discarded with the
+    /// session.
     func sayFarewell(_ error: SessionError) {
         guard isEstablished else { return }
         var frames = PendingFrames()
@@ -133,7 +134,7 @@ extension Session {
             return 0
         }
         var written = try flush(into: out)
-        // Parts of equal length: a last one of a few bytes would cost as much as a whole record.
+        // Split the payload into parts of equal length, because a tiny last part would cost as much as a full record.
         let parts = (payload.count + FrameHeader.bodyBytesMaximum - 1) / FrameHeader.bodyBytesMaximum
         let length = (payload.count + parts - 1) / parts
         for start in stride(from: 0, to: payload.count, by: length) {
@@ -148,7 +149,7 @@ extension Session {
         return written
     }
 
-    /// The record's bytes on the wire: length, ciphertext, tag.
+    /// Encrypts one record into `out` as length, ciphertext and tag, and returns the number of bytes written.
     private func sealRecord(
         header: UnsafeRawBufferPointer, payload: UnsafeRawBufferPointer,
         into out: UnsafeMutableRawBufferPointer

@@ -1,33 +1,33 @@
-// A session between two sidecars: one handshake, then records that carry the flows of both.
+// A session between two sidecars: one handshake, followed by encrypted records that carry the flows of both.
 //
 // Theory of operation
 //
-//   The session does no I/O. Its owner (PeerLink; a test's pump) gathers bytes from the connection until
-//   `unitByteCount` of them are there, hands each unit to `receive`, which opens it into memory of the
-//   owner's, and then asks `nextEvent` for what is in it until it says nil. In the other direction small
-//   frames of all streams gather in `pending`, and `flush` seals them into the owner's memory once a
-//   turn; a large payload is sealed there directly from where the workload's bytes were read to, header
-//   and payload in two pieces, so that no byte of it is copied.
+//   The session does no I/O. Its owner (`PeerLink`, or a test) collects `unitByteCount` bytes from the connection,
+//   passes them to `receive`, which decrypts them into the owner's buffer, and then calls `nextEvent` until it
+//   returns nil. For sending, the small frames of all streams accumulate in `pending`, and `flush` encrypts them
+//   into the owner's buffer once per event loop iteration. A large payload is encrypted directly from the buffer
+//   that it was read into, with its header passed separately, so that it is never copied.
 //
 //        awaiting first flight ──▶ awaiting message 3 ──┐
 //                                                       ├──▶ established (re-handshakes) ──▶ failed
 //        awaiting message 2 ────────────────────────────┘
 //
-//   Any error ends the session: a record that can't be opened means that the connection isn't the peer's
-//   any more, and a frame that makes no sense that the peer isn't a mesh sidecar. The owner then closes
-//   the connection; nothing of an unauthenticated record has been looked at.
+//   Every error is fatal. A record that fails to decrypt means that the connection no longer comes from the peer, and
+//   an invalid frame means that the peer isn't a mesh sidecar. The owner then closes the connection. The contents of
+//   an unauthenticated record are never examined.
 //
-//   A stream's bytes move only through its `FlowPermit`, in both directions; what arrives for a stream
-//   that has none yet is held, bounded, and handed out when it is attached.
+//   A stream's bytes move in either direction only if its `FlowPermit` admits them. Data for a stream that has no
+//   permit yet is buffered, up to a limit, and returned when the stream is attached.
 //
-//   Limits: see `Limits`, Sessions. It refuses to split datagrams, to send data before the last
-//   handshake message, and to go on under keys older than `Limits.rekeyInterval` plus one handshake.
+//   See the session section of `Limits`. A session never splits datagrams, sends data before the last handshake
+//   message, or uses keys for longer than `Limits.rekeyInterval` plus one handshake.
 
 import Identity
 import Primitives
 import Workloads
 
-/// A class, since a copy would use the same nonces again, and every query of so large a value costs a copy.
+/// The state of an encrypted session between two sidecars. It is a class because a copy would reuse nonces, and because every
+/// query of so large a value would cost a copy.
 package final class Session {
     enum Phase {
         case awaitingFirstFlight(CredentialSource)
@@ -43,22 +43,22 @@ package final class Session {
     /// The ciphers that records may use beside ChaChaPoly.
     let ciphers: RecordCiphers
     let hybrid: HybridAgreement
-    /// A fresh ephemeral key pair for each handshake; used once.
+    /// Generates a fresh ephemeral key pair for each handshake.
     let makeEphemeral: () -> X25519KeyPair
     /// Our credential for the next handshake.
     var credential: Credential
     let credentials: CredentialSource?
 
-    // Once established.
+    // The authenticated peer, or nil until the session is established.
     package internal(set) var peer: SessionPeer?
-    /// Whether its keys depend on ML-KEM, too.
+    /// Whether the session's keys were derived with ML-KEM in addition to X25519.
     package internal(set) var isHybrid = false
     var transport: NoiseTransport?
     /// Our credential in the latest handshake.
     var own: Credential?
     var nextSend: CipherState?
     var rekey = RekeyState.idle
-    /// A change of the receiving key that the current record's last frame brought about.
+    /// The new receiving key that takes effect with the next record, after a rekey has completed in the current one.
     var nextReceive: CipherState?
     var rekeyRecordsMaximum = Limits.rekeyRecordsMaximum
     var rekeyBlocksMaximum = Limits.rekeyBlocksMaximum
@@ -70,7 +70,7 @@ package final class Session {
     var windowGrowth = 0
     var arrivals = StreamArrivals()
 
-    /// Handshake messages, as they go on the wire.
+    /// Encoded bytes, such as handshake messages, that are sent without further encryption.
     var rawOutput: [UInt8] = []
     var pending = PendingFrames()
     var events: [SessionEvent] = []
@@ -78,7 +78,7 @@ package final class Session {
     var clocks: SessionClocks
     package internal(set) var counters = SessionCounters()
 
-    /// The dialling side. The first flight waits in the output at once.
+    /// Creates the dialling side of a session. The first handshake message is immediately ready to be flushed.
     package init(
         dialling target: DialTarget, credential: Credential,
         versions: ClosedRange<UInt8> = Preamble.versions, ciphers: RecordCiphers = [],
@@ -99,7 +99,7 @@ package final class Session {
         clocks = SessionClocks(start: now.monotonic, isInitiator: true)
     }
 
-    /// The accepting side.
+    /// Creates the accepting side of a session.
     package init(
         accepting credentials: CredentialSource, versions: ClosedRange<UInt8> = Preamble.versions,
         ciphers: RecordCiphers = [], hybrid: HybridAgreement = .off,
@@ -122,7 +122,7 @@ package final class Session {
         return false
     }
 
-    /// Whether the peer's first flight has come, with the right tag, and nothing after it.
+    /// Whether the peer's first handshake message has arrived with a valid tag, and its last one is still awaited.
     package var hasFirstFlight: Bool {
         if case .awaitingMessage3 = phase { return true }
         return false
@@ -130,15 +130,16 @@ package final class Session {
 
     package var streamCount: Int { streams.count }
 
-    /// Whether a stream carries datagrams; nil where there is no such stream, or no longer.
+    /// Returns whether the stream carries datagrams, or nil if it doesn't exist or has closed.
     package func isDatagram(_ id: StreamID) -> Bool? { streams[id.number]?.isDatagram }
 
-    /// The newest measurement, nil before the first.
+    /// The most recently measured round-trip time, or nil before the first measurement.
     package var roundTrip: MonotonicTime.Duration? { clocks.roundTrip }
 
     // MARK: Streams
 
-    /// Opens a stream; data may follow at once. Nil where the limit is reached, or numbers have run out.
+    /// Opens a stream, on which data may be sent immediately. Returns nil if the session isn't established, or has run out of
+    /// streams or stream IDs.
     package func open(_ open: FlowOpen, permit: FlowPermit) -> StreamID? {
         guard isEstablished, streams.count < Limits.sessionStreamsMaximum, nextLocalStream < .max - 1
         else { return nil }
@@ -150,8 +151,8 @@ package final class Session {
         return id
     }
 
-    /// Gives an inbound stream its permit. What it holds comes out, if the permit admits it; nil where the
-    /// stream is gone by now, or just went.
+    /// Gives an inbound stream its permit (authorization), and returns the data buffered so far. Returns nil if the stream has
+    /// closed, or if the permit is no longer valid, which resets the stream.
     package func attach(_ id: StreamID, permit: FlowPermit) -> HeldPayload? {
         guard let stream = streams[id.number], stream.permit == nil else { return nil }
         let held = stream.held ?? HeldPayload()
@@ -165,7 +166,7 @@ package final class Session {
         return held
     }
 
-    /// Ends our half, after everything sent so far.
+    /// Closes the stream's sending direction, after all data sent so far.
     package func finish(_ id: StreamID) {
         guard let stream = streams[id.number], !stream.hasSentEnd else { return }
         stream.hasSentEnd = true
@@ -173,14 +174,14 @@ package final class Session {
         if stream.hasEnded, stream.held == nil { remove(stream) }
     }
 
-    /// Ends the stream at once, and tells the peer why. One that is gone stays gone.
+    /// Closes the stream immediately, and sends the peer the reason. Does nothing if the stream is already closed.
     package func reset(_ id: StreamID, _ reason: CloseReason) {
         guard let stream = streams[id.number] else { return }
         remove(stream)
         ControlFrame.reset(id, reason).encode(into: &pending)
     }
 
-    /// The workload took `count` bytes of the stream's payload.
+    /// Records that the workload has consumed `count` of the stream's bytes, and returns flow-control credit to the peer when due.
     package func consumed(_ count: Int, on id: StreamID, at now: MonotonicTime) {
         guard let stream = streams[id.number], !stream.isDatagram, !stream.hasReceivedEnd else { return }
         let growth = stream.window.growth
@@ -195,7 +196,7 @@ package final class Session {
         }
     }
 
-    /// Bytes that have arrived and that the workload hasn't taken yet.
+    /// Returns the number of the stream's received bytes that the workload hasn't consumed yet.
     package func waitingByteCount(on id: StreamID) -> Int {
         streams[id.number]?.window.waitingByteCount ?? 0
     }

@@ -1,46 +1,46 @@
 import Identity
 import Primitives
 
-/// Why a session ends before its time. Whatever a peer sends can lead here, and to nothing worse.
+/// The reason why a session failed or expired. No input from a peer can cause anything worse than one of these errors.
 package enum SessionError: Error, Equatable, Sendable {
     /// The first bytes aren't a preamble of mesh/1.
     case malformedPreamble
-    /// The preamble's tag wasn't made with any of our static keys.
+    /// The preamble's tag doesn't match any of our keys.
     case wrongPreambleTag
-    /// This very first flight was answered before: somebody recorded it.
+    /// The first handshake message is a replay of one that was already answered.
     case repeatedFirstFlight
     /// The preamble names another trust domain.
     case otherDomain
-    /// The version that the peer chose isn't the highest in common.
+    /// The protocol version that was chosen isn't the highest one that both sides support.
     case version(chosen: UInt8, peer: ClosedRange<UInt8>)
-    /// No version is in common.
+    /// The two sides have no protocol version in common.
     case noCommonVersion(peer: ClosedRange<UInt8>)
     /// A message of the handshake can't be read or written.
     case handshake(NoiseError)
     case handshakePayload(CBORError)
     /// The peer's certificates don't verify.
     case untrusted(String)
-    /// The certificate is in order, but it's another workload's.
+    /// The peer's certificate is valid, but has a different identity than expected.
     case otherIdentity(expected: String, found: String)
     case handshakeTimeout
-    /// The length of a record, or of a handshake's message, is impossible.
+    /// A record or handshake message has an invalid length.
     case recordLength(Int)
-    /// A record isn't authentic: a bit was changed, or records were lost, repeated or reordered.
+    /// A record failed authentication: it was modified, or records were lost, repeated or reordered.
     case record(NoiseError)
     case truncatedFrame
     case unknownFrame(type: UInt8)
     case malformedFrame(type: UInt8)
-    /// A frame on a stream that the peer never opened, or can't open.
+    /// A frame refers to a stream that the peer never opened or may not open, or that doesn't accept such a frame.
     case unexpectedStream(StreamID)
     case creditExceeded(StreamID)
-    /// A frame of a re-handshake that nothing led to, or that isn't the last of its record.
+    /// A rekey frame arrived out of sequence, or wasn't the last frame of its record as required.
     case unexpectedRekey
     case silence
-    /// A node's message makes no sense.
+    /// A message from a node can't be decoded.
     case malformedMessage(CBORError)
-    /// A node sends more records than it may.
+    /// A node has exceeded the rate limit on records.
     case tooManyRecords
-    /// A session of nodes has lasted its time; a new one takes its place.
+    /// A session between nodes has reached its maximum age, and must be replaced.
     case over
 
     package var closeReason: CloseReason {

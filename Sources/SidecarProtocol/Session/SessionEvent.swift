@@ -1,33 +1,32 @@
 import Identity
 
-/// An event for the shell, from the frames of a record. Payload stays where the record was opened to; an event says
-/// where it lies.
+/// An event that the frames of a record produce for the I/O layer. Payload isn't copied: an event gives its range in the
+/// decrypted record.
 package enum SessionEvent: Sendable {
     indirect case established(SessionPeer)
-    /// The peer has proved itself again; keys have changed.
+    /// The peer has reauthenticated, and the session's keys have changed.
     indirect case renewed(SessionPeer)
-    /// Payload that the stream's permit has admitted.
+    /// Authorized stream data, given as a range of the decrypted record.
     case data(StreamID, Range<Int>)
     case datagram(StreamID, Range<Int>)
     case end(StreamID)
-    /// The stream may send again.
+    /// The stream has received flow-control credit, and may send again.
     case credit(StreamID)
-    /// This side has ended the stream, with a frame to the peer: its permit no longer admits bytes, or a
-    /// limit is reached.
+    /// This side has reset the stream and notified the peer, because the stream's permit is no longer valid or a limit was reached.
     case cut(StreamID, CloseReason)
     case control(ControlFrame)
-    /// The peer says that it has read this ping, which may be one that was never sent.
+    /// The peer has answered the ping with this number. The number is unverified, and may never have been sent.
     case answered(ping: UInt64)
 }
 
 /// The result of sending a payload.
 package enum SendOutcome: Hashable, Sendable {
-    /// `taken` bytes of the payload are on their way, the rest has no credit yet; `written` bytes were
-    /// written to the output (small payloads wait for `flush`).
+    /// `taken` bytes of the payload were accepted, and the rest lacks flow-control credit. `written` bytes were written to the
+    /// output; small payloads wait for `flush`.
     case sent(taken: Int, written: Int)
-    /// The permit doesn't admit it. The stream is gone and the peer will hear of it.
+    /// The stream's permit is no longer valid. The stream was reset, and the peer will be notified.
     case notPermitted
-    /// There is no such stream, or its end was sent.
+    /// The stream doesn't exist, or its sending direction is closed.
     case gone
 }
 
@@ -38,7 +37,7 @@ package struct SessionCounters: Hashable, Sendable {
     package var bytesSent: UInt64 = 0
     package var bytesReceived: UInt64 = 0
     package var handshakes: UInt64 = 0
-    /// Datagrams that came for a stream that wasn't attached in time.
+    /// The number of datagrams dropped because their stream wasn't attached in time.
     package var datagramsDropped: UInt64 = 0
 
     package init() {}

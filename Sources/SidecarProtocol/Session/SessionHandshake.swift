@@ -1,17 +1,17 @@
-// The first handshake of a session, before there are records.
+// The initial handshake of a session, which precedes all records.
 //
 //   initiator                                    responder
-//   preamble, e es, tag          ─────────▶      tag right? domain ours? version in common?
+//   preamble, e es, tag          ─────────▶      valid tag? our domain? common version?
 //                                ◀─────────      e ee {versions, leaf, chain, ciphers}
-//   certificate in order, its name the dialled one, no higher version in common
-//   s se {versions, leaf, chain, ciphers} ──▶    certificate in order
+//   valid certificate? the dialled name? highest common version?
+//   s se {versions, leaf, chain, ciphers} ──▶    valid certificate?
 //   established                                  established
 //
-// After the first flight each message has two bytes of length before it. Nothing else is sent before the initiator's
-// last message, and the responder sends nothing at all to a peer that can't make the tag.
+// After the first flight, each message has a 2-byte length prefix. Nothing else is sent before the initiator's last message, and
+// the responder sends nothing at all to a peer that can't compute the tag.
 //
-// The handshake itself is ChaChaPoly's. Records are AESGCM's where both proofs have it: nobody between the two can
-// change a proof, and the records' keys depend on both. The proofs carry ML-KEM, too (`HybridAgreement`).
+// The handshake itself uses ChaChaPoly. Records use AES-GCM if both proofs list it; an intermediary can't alter a proof, and the
+// record keys depend on both. The proofs also carry ML-KEM (`HybridAgreement`).
 
 import Identity
 import Primitives
@@ -20,14 +20,16 @@ import Primitives
 struct HandshakeResult {
     var transport: NoiseTransport
     var peer: VerifiedIdentity
-    /// Number of the trust bundle that verified the peer.
+    /// The sequence number of the trust bundle that verified the peer.
     var bundle: UInt64
     /// The credential that we presented.
     var own: Credential
-    /// Whether the keys depend on ML-KEM, too.
+    /// Whether the keys were derived with ML-KEM in addition to X25519.
     let isHybrid: Bool
 
-    /// - Parameter secret: ML-KEM's.
+    /// Derives the record keys from a completed handshake.
+    ///
+    /// - Parameter secret: the ML-KEM shared secret, if there is one.
     init(
         _ state: HandshakeState, _ cipher: NoiseCipher, mixing secret: SecretBytes?, peer: VerifiedIdentity,
         bundle: UInt64, own: Credential
@@ -48,9 +50,11 @@ struct InitiatorHandshake {
     private let ciphers: RecordCiphers
     private let target: DialTarget
 
+    /// Starts a handshake with `target`.
+    ///
     /// - Parameters:
-    ///   - versions: those that we speak.
-    ///   - output: takes the first flight.
+    ///   - versions: the protocol versions that this side supports.
+    ///   - output: the buffer to which the first handshake message is appended.
     init(
         target: DialTarget, credential: Credential, versions: ClosedRange<UInt8>, ciphers: RecordCiphers,
         ephemeral: X25519KeyPair, output: inout [UInt8]
@@ -108,7 +112,7 @@ struct ResponderHandshake {
     private var state: HandshakeState
     private let credential: Credential
     private let ciphers: RecordCiphers
-    /// The newest bundle: that of a credential that has been replaced may not know the peer's root yet.
+    /// The newest trust bundle. The bundle of a replaced credential isn't used, because it may lack the peer's root.
     private let bundle: TrustBundle
     private let offered: MLKEM.KeyPair?
 
@@ -142,7 +146,7 @@ struct ResponderHandshake {
         } catch { throw .handshake(error) }
     }
 
-    /// Reads message 3.
+    /// Reads the initiator's final handshake message, verifies its identity, and returns the session's keys.
     mutating func receive(
         _ message: [UInt8], at now: WallTime
     ) throws(SessionError) -> HandshakeResult {

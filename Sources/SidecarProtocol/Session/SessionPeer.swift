@@ -6,9 +6,9 @@ package struct SessionPeer: Sendable {
     package var certificate: Certificate
     /// The issuer that signed `certificate`.
     package var issuer: Certificate
-    /// The first of the not-afters of leaf, issuer and root, without skew.
+    /// The earliest expiry among the leaf, issuer and root certificates, without any allowance for clock skew.
     package var validUntil: WallTime
-    /// Number of the trust bundle that the chain was last verified by.
+    /// The sequence number of the trust bundle against which the chain was last verified.
     package var bundle: UInt64
     /// The hash of the session's first handshake; flow ids derive from it.
     package var handshakeHash: [UInt8]
@@ -27,9 +27,9 @@ package struct SessionPeer: Sendable {
         self.isInitiator = isInitiator
     }
 
-    /// The handshake's key, which the certificate names.
+    /// The peer's static handshake key, as contained in its certificate.
     package var staticKey: X25519PublicKey { certificate.contents.staticKey! }
     package var chain: CertificateChain { CertificateChain(leaf: certificate, issuer: issuer) }
-    /// With the clock skew that a peer is allowed.
+    /// The expiry of the peer's certificate chain, including the allowed clock skew.
     package var notAfter: WallTime { validUntil + Limits.peerClockSkew }
 }

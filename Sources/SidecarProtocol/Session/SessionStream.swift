@@ -7,7 +7,7 @@ import Primitives
 final class SessionStream {
     let id: StreamID
     let isDatagram: Bool
-    /// Nil until the flow is allowed; nothing moves without it.
+    /// The flow's authorization, or nil until the flow is allowed. No data moves without it.
     var permit: FlowPermit?
     var sendCredit = Limits.streamWindowInitialBytes
     var window = ReceiveWindow()
@@ -25,7 +25,7 @@ final class SessionStream {
     var hasEnded: Bool { hasSentEnd && hasReceivedEnd }
 }
 
-/// The payload of a stream that the peer opened and nobody has allowed yet. It goes nowhere before.
+/// The data of a stream that the peer has opened and that isn't authorized yet. It is buffered until then.
 package struct HeldPayload {
     package var bytes: [UInt8] = []
     package var datagrams: [[UInt8]] = []
@@ -34,29 +34,26 @@ package struct HeldPayload {
     package var byteCount: Int { datagrams.reduce(bytes.count) { $0 + $1.count } }
 }
 
-/// How much the peer may send on a stream, and when to let it send more.
+/// A stream's flow-control window: how much the peer may send, and when to grant it more credit.
 ///
 /// Theory of operation
 ///
-///   At every moment the window is what the peer may still send, plus what it has sent and the workload
-///   hasn't taken. Credit goes back when half a window has been taken, so that a steady reader never
-///   makes its peer wait. A reader that takes a whole window within two round trips is held back by the
-///   window, and not by itself: the window doubles. So a path with a long round trip comes to its full
-///   speed, as TCP's slow start does, and a slow reader never holds more than it began with.
+///   The window consists of what the peer may still send, plus what it has sent and the workload hasn't consumed.
+///   Credit is returned once half a window has been consumed, so that a steady reader never stalls its peer. If a
+///   reader consumes a whole window within two round trips, the window is the bottleneck, and it doubles. A path
+///   with a long round trip thus reaches full speed, as in TCP slow start, and a slow reader's window never grows.
 ///
-///   The round trip is the shortest that was measured. One measured under load contains the queues that
-///   the window itself fills, and windows that grow by it fill longer queues, in which the requests beside
-///   a bulk stream wait.
+///   The shortest measured round trip is used. A measurement under load includes the queues that the window itself
+///   fills, so growing by it would lengthen those queues and delay requests that run beside a bulk stream.
 ///
-///   On a short path the processes wait longer for a processor than the bytes travel, and a small window
-///   leaves them idle in turns. So a stream that has its session to itself may borrow enough for that delay.
-///   It also gets four round trips for a window: where packets are lost, all bytes behind one wait a round trip for it.
-///   Beside other streams a window is at most what the round trip can need, and a larger one shrinks by
-///   returning less credit.
+///   On a short path, scheduling delay exceeds network delay, and a small window leaves the processes idle in turn.
+///   A stream that is alone on its session may therefore grow enough to cover that delay. It also gets four round
+///   trips per window, because a lost packet delays all later bytes by a round trip. While other streams are active,
+///   a window is capped at what the round trip can need, and a larger one shrinks by returning less credit.
 struct ReceiveWindow {
     private static let schedulingDelay = MonotonicTime.Duration.milliseconds(2)
 
-    /// Two round trips at a gigabyte a second.
+    /// Returns the maximum window while other streams are active: two round trips' worth of data at one gigabyte per second.
     private static func sharedMaximum(for roundTrip: MonotonicTime.Duration) -> Int {
         let bytes = 2 * min(Int(clamping: roundTrip.nanoseconds), Limits.streamWindowMaximumBytes / 2)
         return max(bytes, Limits.streamWindowInitialBytes)
@@ -65,19 +62,19 @@ struct ReceiveWindow {
     private(set) var byteCount = Limits.streamWindowInitialBytes
     /// Bytes that the peer may still send.
     private(set) var credit = Limits.streamWindowInitialBytes
-    /// Taken by the workload, and not returned as credit yet.
+    /// The number of bytes that the workload has consumed and that haven't been returned as credit yet.
     private var taken = 0
-    /// Taken since the epoch began.
+    /// The number of bytes consumed since `epochStart`, the start of the current measurement period.
     private var takenInEpoch = 0
     private var epochStart = MonotonicTime(nanoseconds: 0)
 
-    /// Bytes that have arrived and that the workload hasn't taken.
+    /// The number of received bytes that the workload hasn't consumed yet.
     var waitingByteCount: Int { byteCount - credit - taken }
 
-    /// By how much it has grown.
+    /// The number of bytes by which the window exceeds its initial size.
     var growth: Int { byteCount - Limits.streamWindowInitialBytes }
 
-    /// False where the peer sent more than it may.
+    /// Deducts received bytes from the peer's credit. Returns false if the peer has exceeded it.
     mutating func receive(_ count: Int, at now: MonotonicTime) -> Bool {
         guard count <= credit else { return false }
         if epochStart.nanoseconds == 0 { epochStart = now }
@@ -85,13 +82,13 @@ struct ReceiveWindow {
         return true
     }
 
-    /// The workload took `count` bytes.
+    /// Records that the workload has consumed `count` bytes, and resizes the window if needed.
     ///
     /// - Parameters:
-    ///   - roundTrip: the shortest; without it the window keeps its size.
-    ///   - growthRoom: by how much the windows of the session may still grow.
-    ///   - isAlone: no other stream of the session is receiving.
-    /// - Returns: the credit to return now, 0 for none yet.
+    ///   - roundTrip: the shortest measured round trip. Without one, the window keeps its size.
+    ///   - growthRoom: the number of bytes by which the session's windows may still grow.
+    ///   - isAlone: whether no other stream of the session is receiving.
+    /// - Returns: the credit to grant the peer now, or 0 if none is due.
     mutating func take(
         _ count: Int, at now: MonotonicTime, roundTrip: MonotonicTime.Duration?, growthRoom: Int,
         isAlone: Bool = false
