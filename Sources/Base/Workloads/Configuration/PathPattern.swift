@@ -1,4 +1,4 @@
-/// Matches one reading of a request's path against that reading of a rule's path, in which a segment may be `*`.
+/// Matches a request's path against a rule's path, in which a segment may be `*`. Both must be in the same form, raw or normalized.
 enum PathPattern {
     static let slash: UInt8 = UInt8(ascii: "/")
     static let star: UInt8 = UInt8(ascii: "*")
@@ -7,7 +7,7 @@ enum PathPattern {
         one.count { $0 == star } == other.count { $0 == star }
     }
 
-    /// For a rule that allows: a wildcard matches only text that every server takes for exactly one segment.
+    /// Returns whether the path matches an allow rule. A wildcard matches only text that every server treats as exactly one segment.
     static func matches(_ path: [UInt8], _ pattern: [UInt8], isPrefix: Bool) -> Bool {
         var rest: ArraySlice<UInt8> = path[...]
         for byte in pattern {
@@ -22,12 +22,12 @@ enum PathPattern {
         return isPrefix || rest.isEmpty
     }
 
-    /// For a rule that denies.
+    /// Returns whether the path matches a deny rule.
     ///
-    /// - Parameter spansSegments: servers disagree on the path's segments, so a wildcard matches any number of them.
+    /// - Parameter spansSegments: true if servers disagree on the path's segments, so that a wildcard must match any number of them.
     static func covers(_ path: [UInt8], _ pattern: [UInt8], isPrefix: Bool, spansSegments: Bool) -> Bool {
         let segments: [ArraySlice<UInt8>] = path.split(separator: slash)
-        // An element is true if the pattern so far can end after that many segments.
+        // `ends[n]` is true if the pattern so far can match the path's first n segments.
         var ends: [Bool] = [true] + segments.map { _ in false }
         for wanted in pattern.split(separator: slash) {
             guard let first = ends.firstIndex(of: true) else { return false }

@@ -1,4 +1,4 @@
-// How many instances of a workload should run, and on which hosts. Nothing here concerns a launch.
+// How many instances of a workload should run, and on which hosts. The launcher doesn't use these settings.
 
 import Primitives
 
@@ -9,17 +9,17 @@ package struct PlacementSettings: Hashable, Sendable {
         case eachHost
     }
 
-    /// The resources that each instance is expected to need, so that no host is asked for more than it has.
+    /// The resources that each instance is expected to need, used to avoid overcommitting hosts.
     package struct Reserve: Hashable, Sendable {
-        /// In bytes.
+        /// The expected memory use, in bytes.
         package var memory: UInt64 = 0
-        /// In thousandths of a processor.
+        /// The expected CPU use, in thousandths of a processor.
         package var processors: UInt64 = 0
 
         package init() {}
     }
 
-    /// `disk=ssd`, `disk!=ssd`, `host=a`.
+    /// A constraint on a host's labels or name, such as `disk=ssd`, `disk!=ssd` or `host=a`.
     package struct Condition: Hashable, Sendable {
         package var label: String
         package var value: String
@@ -31,7 +31,8 @@ package struct PlacementSettings: Hashable, Sendable {
             self.isWanted = isWanted
         }
 
-        /// `hosts: [a, b]` is the one condition `host=a/b`, which earlier releases read too, and which no host of theirs meets.
+        /// Returns whether a host whose label has the value `own` meets the condition. `hosts: [a, b]` is encoded as the single
+        /// condition `host=a/b`, which earlier releases can parse, but treat as met by no host.
         package func isMet(by own: String?) -> Bool {
             let isAlternative: Bool =
                 label == "host" && value.split(separator: "/").contains { $0 == own ?? "" }
@@ -44,23 +45,23 @@ package struct PlacementSettings: Hashable, Sendable {
     package var count = Count.number(1)
     /// The autoscaling range, if any; `count` is then the minimum.
     package var range: InstanceRange?
-    /// How many instances stay ready during changes and moves.
+    /// How many instances must stay ready while the workload is updated or moved.
     package var budget: InstanceBudget?
     package var reserve = Reserve()
     package var conditions: [Condition] = []
-    /// On a change, the old instance ends before the new one starts, even if both could run side by side.
+    /// Whether an update stops the old instance before starting the new one, even if both could run side by side.
     package var endsFirst = false
-    /// The workload must never run twice, not even for a moment.
+    /// Whether the workload must never have two instances running, even briefly.
     package var isExclusive = false
-    /// The only host that runs it, where it is exclusive; named when it is applied.
+    /// The only host that may run an exclusive workload (its home host). Set when the workload is applied.
     package var home = ""
     /// The settings for the data in the workload's volumes.
     @Boxed package var data = DataSettings()
-    /// When the tags of its images are looked up, and followed to newer images.
+    /// The schedule for checking whether the workload's image tags point to newer images, and updating to them.
     @Boxed package var update = Schedule()
-    /// The names by which every host serves it to browsers.
+    /// The sites: the names at which every host serves the workload to browsers.
     package var sites: [Site] = []
-    /// Since when it has asked for each port and address, by `Claim.key`.
+    /// The time since which the workload has claimed each port and address, keyed by `Claim.key`.
     package var claims: [UInt64: UInt64] = [:]
 
     package init() {}
@@ -94,7 +95,7 @@ extension ConfigurationGrammar {
         return .number(number)
     }
 
-    /// `memory=512MiB` or `processors=0.5`.
+    /// Parses one entry of `reserves`: `memory=512MiB` or `processors=0.5`.
     package static func reserve(
         _ text: String, into reserve: inout PlacementSettings.Reserve
     ) throws(ConfigurationError) {
@@ -119,7 +120,7 @@ extension ConfigurationGrammar {
         }
     }
 
-    /// `disk=ssd`, `disk!=ssd`; a name alone is a host's, and `!a` every other one.
+    /// Parses a host constraint: `disk=ssd`, `disk!=ssd`, a bare host name, or `!a` for every host except `a`.
     package static func condition(_ text: String) throws(ConfigurationError) -> PlacementSettings.Condition {
         let fix = "use a host name, !NAME to exclude a host, or LABEL=VALUE"
         var text = text
@@ -149,7 +150,8 @@ extension ConfigurationGrammar {
 }
 
 extension ConfigurationKey {
-    /// Joins the plain names among the entries of `hosts`, which are alternatives. All other entries have to hold together.
+    /// Merges the plain host names in the `hosts` key into one entry, because they are alternatives, whereas separate entries
+    /// must all match.
     package func combined(_ texts: [String]) -> [String] {
         let names: [String] =
             name == "hosts" ? texts.filter { !$0.isEmpty && !$0.contains("=") && !$0.hasPrefix("!") } : []
@@ -174,11 +176,12 @@ extension PlacementSettings {
         let updates = update != Schedule() || !sites.isEmpty || !claims.isEmpty
         let isLonger = range != nil || budget != nil || data != DataSettings() || updates
         guard isLonger || endsFirst || isExclusive || !home.isEmpty else { return .array(parts) }
-        // Earlier versions read no further.
+        // The remaining fields are extensions, which earlier versions don't read.
         var later: [CBOR] = isLonger ? [range?.item ?? .null, budget?.item ?? .null] : []
         if data != DataSettings() || updates { later.append(data.item) }
         if updates { later.append(update == Schedule() ? .null : update.item) }
-        // As bytes, since answers that hold this are nested as deep as readers permit.
+        // Encode the sites as a byte string, because the responses that contain these settings are already at the decoder's
+        // nesting limit.
         if !sites.isEmpty || !claims.isEmpty { later.append(.bytes(CBOR.array(sites.map(\.item)).encoded())) }
         let times: [CBOR] = claims.sorted { $0.key < $1.key }.flatMap { [.unsigned($0), .unsigned($1)] }
         if !times.isEmpty { later.append(.bytes(CBOR.array(times).encoded())) }

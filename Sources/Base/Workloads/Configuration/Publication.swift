@@ -1,28 +1,28 @@
-// A port of the host that leads to the workload, or through it to a callee: a line of `publish`.
+// An entry of `publish`: a host port that is forwarded to the workload, or through it to a callee.
 
 import Identity
 import Primitives
 
 package struct Publication: Hashable, Sendable {
-    /// How the program is told of the client, before the client's own bytes.
+    /// The version of the PROXY protocol header that tells the program the client's address, ahead of the client's own bytes.
     package enum ProxyHeader: UInt8, Hashable, Sendable { case none, v1, v2 }
 
     /// The host's address to listen on; nil for all of them.
     package var address: IPAddress?
     /// The host's port, and its protocol.
     package var port: ServicePort
-    /// Where the program listens.
+    /// The destination port, on which the program or the callee listens.
     package var target: UInt16
     /// The networks whose clients are accepted; empty for all.
     package var from: [IPNetwork] = []
     package var header = ProxyHeader.none
-    /// Clients are proxies, and name the original client in a PROXY header.
+    /// Whether clients are proxies that send the original client's address in a PROXY header.
     package var expectsHeader = false
-    /// The workload whose port `target` is; nil for this one.
+    /// The workload that connections are forwarded to; nil for this workload itself.
     package var callee: WorkloadName?
-    /// Whether `mesh forward` opened it. Its clients count as the user, and not as clients from outside.
+    /// Whether `mesh forward` opened the port. Its clients count as the local user, rather than as outside clients.
     package var isForwarded = false
-    /// Whether only an instance on the port's own host answers.
+    /// Whether connections are forwarded only to an instance on the same host as the port.
     package var isOnOwnHost = false
 
     package init(
@@ -34,14 +34,14 @@ package struct Publication: Hashable, Sendable {
         self.target = target
     }
 
-    /// `443:8443`, as the configuration has it without its options.
+    /// The port mapping as written in a configuration, without its options, such as `443:8443`.
     package var spelling: String {
         let host = address.map { $0.isIPv4 ? "\($0):" : "[\($0)]:" } ?? ""
         let ports = port.port == target && callee == nil ? "\(target)" : "\(port.port):\(destination)"
         return host + ports + (port.protocol == .udp ? "/udp" : "")
     }
 
-    /// The spelling with its options, as `--publish` takes it.
+    /// The port mapping with its options, in the syntax of `--publish`.
     package var text: String {
         spelling + from.map { ",from=\($0)" }.joined() + (header == .none ? "" : ",proxy=\(header)")
             + (expectsHeader ? ",accept-proxy" : "") + (isOnOwnHost ? ",own-host" : "")
@@ -55,17 +55,18 @@ package struct Publication: Hashable, Sendable {
 
     private var destination: String { callee.map { "\($0):\(target)" } ?? "\(target)" }
 
-    /// Whether one socket of the host serves both.
+    /// Returns whether both entries use the same host socket.
     package func hasSocket(of other: Publication) -> Bool { port == other.port && address == other.address }
 
-    /// Whether the two want one and the same port of the host.
+    /// Returns whether both entries need the same host port on overlapping addresses.
     package func collides(with other: Publication) -> Bool {
         port == other.port && (address == nil || other.address == nil || address == other.address)
     }
 }
 
 extension WorkloadConfiguration {
-    /// Whether clients from outside may come by their own addresses, which UDP's never do.
+    /// Whether the workload needs a port proxy, through which outside TCP clients arrive with their own addresses. UDP clients
+    /// never do.
     package var hasPortProxy: Bool {
         publish.contains { $0.port.protocol == .tcp && $0.callee == nil } || gatewayRule != nil
     }
@@ -77,9 +78,9 @@ extension Publication {
     private static let form =
         "write 8080, 443:8443 or 127.0.0.1:80:8080: the host's port first, then the program's"
 
-    /// `[ADDRESS:][PORT:[WORKLOAD:]]PORT[/udp][,from=NETWORK][,proxy=v1|v2][,accept-proxy][,own-host]`
+    /// Parses `[ADDRESS:][PORT:[WORKLOAD:]]PORT[/udp][,from=NETWORK][,proxy=v1|v2][,accept-proxy][,own-host]`.
     ///
-    /// - Parameter namespace: of a workload that names none.
+    /// - Parameter namespace: the namespace to use if WORKLOAD doesn't specify one.
     package init(parsing text: String, namespace: String = "default") throws(ConfigurationError) {
         let parts = text.split(separator: ",", omittingEmptySubsequences: false).map(String.init)
         var place = parts[0]
@@ -105,7 +106,7 @@ extension Publication {
         }
     }
 
-    /// Removes the name that stands between two ports.
+    /// Removes and returns the workload name between the two ports, if there is one.
     private static func takeCallee(
         from place: inout String, _ namespace: String
     ) throws(ConfigurationError) -> WorkloadName? {
@@ -121,7 +122,7 @@ extension Publication {
             namespace: names.count == 2 ? String(names[0]) : namespace, name: String(names[names.count - 1]))
     }
 
-    /// The address, where there is one, and the texts of the ports.
+    /// Splits the text into its optional address and its port strings.
     private static func split(
         _ location: String
     ) throws(ConfigurationError) -> (address: IPAddress?, ports: [String]) {
@@ -190,7 +191,7 @@ extension Publication {
         }
     }
 
-    /// For the configuration's printed form.
+    /// The entry's fields, for printing the configuration.
     package var value: ConfigurationValue {
         var fields: [(name: String, value: ConfigurationValue)] = [("port", .text("\(port.port)"))]
         if target != port.port || callee != nil { fields.append(("to", .text(destination))) }

@@ -1,16 +1,16 @@
-// How much is kept of the records of flows: `records-kept: 128MiB,days=90`.
+// The retention limits for flow records: `records-kept: 128MiB,days=90`.
 //
 // Theory of operation
 //
-//   An instance's own files are bounded by itself: of four, the oldest gives way to the newest (`RecordFile`). What ended
-//   instances have left is removed whole, the oldest first, by the next sidecar that writes (`RecordSweep`). Both leave a
-//   line in the records of the sidecar that did it, which it signs as any other.
+//   A running instance limits its own records by rotating through four files (`RecordFile`). The records of exited instances are
+//   removed per instance, oldest first, by the next sidecar that writes records (`RecordSweep`). Both kinds of removal are noted
+//   in that sidecar's own records, in a line that it signs like any other.
 
 import Identity
 import Primitives
 
 package struct RecordBound: Hashable, Sendable, CustomStringConvertible {
-    /// The size limit for a workload's records, those of its ended instances included.
+    /// The size limit for a workload's records, including those of its exited instances.
     package var bytes: UInt64
     package var days: UInt64
 
@@ -19,7 +19,7 @@ package struct RecordBound: Hashable, Sendable, CustomStringConvertible {
         self.days = days
     }
 
-    /// As the configuration has it.
+    /// The limits as written in a configuration.
     package var description: String {
         OutputRetention(bytes: bytes).description + (days == RecordBound().days ? "" : ",days=\(days)")
     }
@@ -29,7 +29,7 @@ package struct RecordBound: Hashable, Sendable, CustomStringConvertible {
 }
 
 extension ConfigurationGrammar {
-    /// `128MiB`, or `128MiB,days=90`.
+    /// Parses `128MiB` or `128MiB,days=90`.
     package static func recordBound(_ text: String) throws(ConfigurationError) -> RecordBound {
         let parts = text.lowercased().split(separator: ",", omittingEmptySubsequences: false).map(String.init)
         let least = Limits.recordBoundMinimum
@@ -64,16 +64,16 @@ extension RecordBound {
     }
 }
 
-/// Which records of ended instances are removed.
+/// Selects the records of exited instances that are to be removed.
 package struct RecordSweep {
     /// The records files of one instance.
     package struct Series: Hashable, Sendable {
-        /// `namespace/name`
+        /// The workload, as `namespace/name`.
         package var workload: String
         package var instance: String
         /// The size on disk.
         package var bytes: UInt64
-        /// Seconds since 1970.
+        /// The time of the last modification, in seconds since 1970.
         package var modified: Int64
         package var isRunning: Bool
 
@@ -86,12 +86,12 @@ package struct RecordSweep {
         }
     }
 
-    /// The bounds that workloads have set for themselves. The host's bound doesn't hold for these.
+    /// The retention limits that workloads have configured, by workload name. The host-wide limit doesn't apply to these workloads.
     package var bounds: [String: RecordBound]
 
     package init(bounds: [String: RecordBound] = [:]) { self.bounds = bounds }
 
-    /// The newest are kept, each workload's by its own bound, and all together by the host's.
+    /// Returns the series to remove. The newest are retained, within each workload's own limit and the host-wide limit.
     ///
     /// - Parameter now: seconds since 1970.
     package func over(_ all: [Series], at now: Int64) -> [Series] {
@@ -113,7 +113,7 @@ package struct RecordSweep {
                     && (own != nil || host + series.bytes <= Limits.recordHostBytesMaximum)
             guard isKept else {
                 over.append(series)
-                // Nothing older is kept beside a gap.
+                // Mark the workload's quota as used up, so that older, smaller series aren't retained after this one is removed.
                 if bytes + series.bytes > bound.bytes { used[series.workload] = bound.bytes }
                 continue
             }
@@ -125,12 +125,12 @@ package struct RecordSweep {
     }
 }
 
-/// Records of one workload's ended instances that were removed, as a line of the records reports them.
+/// A summary of the removed records of one workload's exited instances, which is itself written to the records.
 package struct RecordRemoval: Hashable, Sendable {
     package var workload: String
     package var instances: Int
     package var bytes: UInt64
-    /// When the newest of them was written.
+    /// The time at which the newest of the removed records was written.
     package var until: WallTime
 
     package init(workload: String, instances: Int, bytes: UInt64, until: WallTime) {
@@ -140,7 +140,7 @@ package struct RecordRemoval: Hashable, Sendable {
         self.until = until
     }
 
-    /// A removal for each workload, sorted by name.
+    /// Returns one summary per workload, sorted by workload name.
     package static func all(of series: [RecordSweep.Series]) -> [RecordRemoval] {
         Dictionary(grouping: series, by: \.workload).map { workload, series in
             RecordRemoval(
@@ -155,8 +155,8 @@ extension Limits {
     package static let recordBoundMinimum: UInt64 = 1 << 20
     package static let recordBoundMaximum: UInt64 = 1 << 40
     package static let recordDaysMaximum: UInt64 = 36_500
-    /// Instances of one workload whose records are kept.
+    /// The maximum number of instances of one workload whose records are retained.
     package static let recordSeriesMaximum = 4_096
-    /// The limit for all workloads of a user together, except those that set their own bound.
+    /// The size limit for the records of all of a user's workloads together, except those that set their own limit.
     package static let recordHostBytesMaximum: UInt64 = 1 << 30
 }

@@ -11,7 +11,8 @@ package enum RequestMethod {
         "SOURCE",
     ]
 
-    /// Further methods that a rule can name. The list is closed, because a misspelt method would make a deny rule useless.
+    /// Additional methods that a rule can name. Unlisted methods are rejected, because a misspelt method would make a deny rule
+    /// useless.
     package static let extensions: Set<String> = [
         "LIST", "SCAN", "BAN", "REFRESH", "VERSION-CONTROL", "CHECKIN", "UNCHECKOUT", "MKWORKSPACE", "UPDATE",
         "LABEL",
@@ -20,7 +21,8 @@ package enum RequestMethod {
 
     package static let bytesMaximum: Int = 32
 
-    /// Lowercase letters are refused, because some servers would take `get` for `GET`, and others wouldn't.
+    /// Returns whether a byte may appear in a method name. Lowercase letters may not, because only some servers would treat `get`
+    /// as `GET`.
     package static func allows(_ byte: UInt8) -> Bool {
         (0x41...0x5A).contains(byte) || (0x30...0x39).contains(byte) || byte == UInt8(ascii: "-")
             || byte == UInt8(ascii: "_")
@@ -33,7 +35,7 @@ package enum RequestMethod {
             && method != "PRI"
     }
 
-    /// Whether some servers ignore the body of such a request, and would read it as the next request.
+    /// Returns whether some servers ignore the body of a request with this method, and would read it as the next request.
     package static func mayIgnoreBody(_ method: String) -> Bool {
         switch method {
         case "POST", "PUT": false

@@ -1,11 +1,11 @@
 import Primitives
 
-/// The path of an HTTP request, in the two readings that a rule has to match.
+/// The path of an HTTP request, in the two interpretations that a rule has to match.
 ///
-/// Servers disagree on escapes, backslashes, `;parameters` and repeated slashes, and mesh forwards paths unchanged. One reading
-/// therefore interprets none of these, and the other interprets all.
+/// Servers disagree on escapes, backslashes, `;parameters` and repeated slashes, and mesh forwards paths unchanged. So the raw
+/// form interprets none of these, and the normalized form interprets all.
 package struct RequestPath: Hashable, Sendable {
-    /// The path as sent, with one spelling for each escape. Only bytes that a URL can't contain are decoded.
+    /// The path as sent, with its percent escapes in a canonical spelling. Only bytes that a URL can't contain are decoded.
     let raw: [UInt8]
     /// The path decoded once, with `\` as `/`, without parameters, and with slashes merged.
     let normalized: [UInt8]
@@ -14,7 +14,8 @@ package struct RequestPath: Hashable, Sendable {
     private static let dot: UInt8 = UInt8(ascii: ".")
     private static let percent: UInt8 = UInt8(ascii: "%")
 
-    /// Returns nil if a server could resolve the target to a path that neither reading shows.
+    /// Parses a request target. Returns nil if a server could resolve it to a path that differs from both the raw and the
+    /// normalized form.
     package init?(target: [UInt8]) {
         guard let path = Self.path(in: target) else { return nil }
         var raw: [UInt8] = []
@@ -51,14 +52,16 @@ package struct RequestPath: Hashable, Sendable {
         return String(decoding: text, as: UTF8.self) + (shown.count < path.count ? "..." : "")
     }
 
-    /// The usual reading, in the form that deny rules compare.
+    /// The normalized path in the lenient form that deny rules compare, which ignores letter case, whitespace and a final slash.
     var loose: [UInt8] { Self.loosened(normalized) }
 
-    /// The paths that some server could take this one for, in that form; nil if servers disagree on where a parameter ends.
+    /// All paths that some server could interpret this one as, in the lenient form of deny rules; nil if servers disagree on
+    /// where a parameter ends.
     package var looseReadings: [[UInt8]]? {
         guard !hasSeparatorInParameter else { return nil }
         guard raw != normalized else { return [loose] }
-        // A URL parser reads the first segment of //a/b as a host.
+        // With several leading separators, also try the path without its first segment, because a URL parser reads the `a` of
+        // //a/b as a host.
         let rest: ArraySlice<UInt8> = raw.drop(while: Self.isSeparator)
         guard rest.startIndex > 1 else { return [loose, Self.loosened(raw)] }
         let tails: [ArraySlice<UInt8>] = [
@@ -97,7 +100,7 @@ package struct RequestPath: Hashable, Sendable {
     private var hasSeparatorInParameter: Bool {
         var isInParameter: Bool = false
         for index in raw.indices {
-            // `raw` has only complete escapes.
+            // Indexing past a `%` is safe, because `raw` contains only complete escapes.
             let byte: UInt8 =
                 raw[index] == Self.percent
                 ? (Hex.value(of: raw[index + 1]) ?? 0) << 4 | (Hex.value(of: raw[index + 2]) ?? 0)
@@ -108,7 +111,8 @@ package struct RequestPath: Hashable, Sendable {
         return false
     }
 
-    /// Ignores letter case, a final slash, and whitespace, which some servers trim. 0xC2 starts the UTF-8 form of Latin-1 spaces.
+    /// Returns the path in a form that ignores letter case, a final slash, and whitespace, which some servers trim. 0xC2 is
+    /// dropped because it starts the UTF-8 form of Latin-1 spaces.
     private static func loosened(_ path: [UInt8]) -> [UInt8] {
         let text: String? = path.contains { $0 >= 0x80 } ? String(validating: path, as: UTF8.self) : nil
         var loose: [UInt8] = []
@@ -122,10 +126,10 @@ package struct RequestPath: Hashable, Sendable {
 
     private static func isSeparator(_ byte: UInt8) -> Bool { byte == slash || byte == UInt8(ascii: "\\") }
 
-    /// Python also treats the Latin-1 bytes 0x85 and 0xA0 as whitespace.
+    /// Returns whether a server may treat the byte as whitespace. That includes the Latin-1 bytes 0x85 and 0xA0, as in Python.
     private static func isWhitespace(_ byte: UInt8) -> Bool { byte <= 0x20 || byte == 0x85 || byte == 0xA0 }
 
-    /// Removes the query, and the scheme and host of an absolute URL.
+    /// Returns a request target's path, without the query, or the scheme and host of an absolute URL.
     private static func path(in target: [UInt8]) -> ArraySlice<UInt8>? {
         let path: ArraySlice<UInt8> = target.prefix { $0 != UInt8(ascii: "?") }
         if path.first == slash { return path }
@@ -140,7 +144,7 @@ package struct RequestPath: Hashable, Sendable {
             ? path[host.endIndex...] : nil
     }
 
-    /// Returns nil for a path with a dot segment.
+    /// Normalizes separators and removes `;parameters`. Returns nil if the path has a `.` or `..` segment.
     private static func normalize(_ decoded: [UInt8]) -> [UInt8]? {
         var path: [UInt8] = []
         path.reserveCapacity(decoded.count)
@@ -161,7 +165,7 @@ package struct RequestPath: Hashable, Sendable {
         return isDotSegment(path[segmentStart...]) ? nil : path
     }
 
-    /// Whitespace is ignored, because some servers trim it.
+    /// Returns whether the segment is `.` or `..`, ignoring whitespace, which some servers trim.
     private static func isDotSegment(_ segment: ArraySlice<UInt8>) -> Bool {
         segment.allSatisfy { $0 == dot || isWhitespace($0) }
             && (1...2).contains(segment.count { $0 == dot })

@@ -3,7 +3,7 @@ import Primitives
 /// A method and a path that a caller may request: `POST /orders`, `GET /items/*`, or `GET /orders/*/items`.
 package struct RequestRule: Hashable, Sendable, CustomStringConvertible {
     package let description: String
-    /// Nil for any method.
+    /// The method that the rule matches; nil for any method.
     private let method: String?
     private let path: RequestPath
     private let loosePath: [UInt8]
@@ -11,7 +11,7 @@ package struct RequestRule: Hashable, Sendable, CustomStringConvertible {
     /// Whether a segment before the end of the path is `*`.
     private let hasSegmentWildcard: Bool
 
-    /// Whether releases up to fbf1f80b refuse this rule.
+    /// Whether this rule uses syntax that builds up to commit fbf1f80b reject.
     package var needsWideSyntax: Bool {
         hasSegmentWildcard || method.map(RequestMethod.extensions.contains) == true
     }
@@ -53,7 +53,7 @@ package struct RequestRule: Hashable, Sendable, CustomStringConvertible {
                 "can never match",
                 fix: "remove . and .. segments, #, control characters and invalid % escapes")
         }
-        // An escaped star would turn into a wildcard in the decoded reading.
+        // Reject wildcards in ambiguous paths. An escaped star, for example, would turn into a wildcard in the decoded form.
         guard
             !hasSegmentWildcard
                 || !path.hasHiddenSegments && PathPattern.haveSameStars(path.raw, path.normalized)
@@ -74,9 +74,10 @@ package struct RequestRule: Hashable, Sendable, CustomStringConvertible {
         return request.raw.starts(with: path.raw) && request.normalized.starts(with: path.normalized)
     }
 
-    /// Matches as a deny rule. `GET` covers `HEAD`, because servers run the same handler for both.
+    /// Returns whether this rule, used as a deny rule, matches the request. `GET` covers `HEAD`, because servers run the same
+    /// handler for both.
     ///
-    /// - Parameter hasHiddenSegments: that property of the request's path.
+    /// - Parameter hasHiddenSegments: whether servers disagree on the number of segments in the request's path.
     package func denies(_ method: String, looseReadings: [[UInt8]], hasHiddenSegments: Bool = false) -> Bool {
         guard self.method ?? method == method || self.method == "GET" && method == "HEAD" else {
             return false
@@ -103,7 +104,8 @@ package struct RequestRule: Hashable, Sendable, CustomStringConvertible {
         return try texts.map(RequestRule.init(parsing:))
     }
 
-    /// Parses the form of a flag: `GET /items/*, POST /orders`. A path may contain commas, so only a comma that ends a word separates.
+    /// Parses a list of rules in flag syntax: `GET /items/*, POST /orders`. A path may contain commas, so only a comma at the end
+    /// of a word separates rules.
     static func list(inline text: Substring) throws(ConfigurationError) -> [RequestRule] {
         let words: [Substring] = text.split(whereSeparator: \.isWhitespace)
         var texts: [String] = []
@@ -118,7 +120,7 @@ package struct RequestRule: Hashable, Sendable, CustomStringConvertible {
 }
 
 extension Limits {
-    /// The rules in one entry of `accepts`.
+    /// The maximum number of request rules in one entry of `accepts`.
     package static let requestRulesMaximum: Int = 256
     package static let requestRuleBytesMaximum: Int = 1_024
 }

@@ -1,15 +1,15 @@
-// `serves: ["80:8080"]`: a port that callers dial, where the program listens on another one. And
-// `50000-50100/udp`: a range, in which the program chooses its ports.
+// Port mappings and ranges in `serves`. With `80:8080`, callers dial port 80 and the program listens on 8080. With
+// `50000-50100/udp`, the program chooses its ports within the range.
 
 import Primitives
 
 extension WorkloadConfiguration {
-    /// Where the program listens for those who dial `port`.
+    /// Returns the port on which the program listens for callers that dial `port`.
     package func programPort(of port: ServicePort) -> ServicePort {
         targets[port].map { ServicePort($0, port.protocol) } ?? port
     }
 
-    /// Whether a range of `serves` has it.
+    /// Returns whether a port range in `serves` contains `port`.
     package func isInRange(_ port: ServicePort) -> Bool {
         network.lastPorts.contains {
             $0.key.protocol == port.protocol && ($0.key.port...$0.value).contains(port.port)
@@ -19,7 +19,7 @@ extension WorkloadConfiguration {
     /// The numbers of all ports that `serves` names, those of ranges included.
     var servedNumbers: Set<UInt16> { Set(serves.flatMap { $0.port...(network.lastPorts[$0] ?? $0.port) }) }
 
-    /// As `serves` has it.
+    /// Returns a served port's entry as it is written in `serves`.
     func spelledPort(_ port: ServicePort) -> ConfigurationValue {
         guard port != .any else { return .text("any") }
         if let last = network.lastPorts[port] { return .text("\(port.port)-\(last)/\(port.protocol)") }
@@ -29,12 +29,12 @@ extension WorkloadConfiguration {
                 + (portsBalancedByConnection.contains(port) ? [("balance", .text("connection"))] : []))
     }
 
-    /// Whether its own name leads to other instances, as for `mesh run`. A server's own name leads to itself.
+    /// Whether the workload's own name resolves to its other instances, as for `mesh run`. A server's own name resolves to itself.
     package var callsOwnInstances: Bool {
         accepts.isEmpty && serves.isEmpty && calls.contains { $0.target == workload }
     }
 
-    /// The ports that `serves` gives by their numbers, without those of ranges.
+    /// The ports that `serves` lists individually, excluding ranges and `any`.
     package var servesNamed: [ServicePort] { serves.filter { $0 != .any && network.lastPorts[$0] == nil } }
 
     /// Whether the program's listening sockets decide which ports it serves.
@@ -42,12 +42,12 @@ extension WorkloadConfiguration {
         (serves.isEmpty || serves.contains(.any) || !network.lastPorts.isEmpty) && !accepts.isEmpty && isNamed
     }
 
-    /// Whether callers may find a port here, named or found.
+    /// Whether the workload may serve ports, either listed in `serves` or detected from its listening sockets.
     package var isServer: Bool { !servesNamed.isEmpty || servesWhatListens }
 }
 
 extension ConfigurationKey {
-    /// The same key, of which an entry may lead to another port of the program's, or be a range.
+    /// Returns a copy of this key whose entries may also map to another port of the program, or be a port range.
     func withTargets() -> ConfigurationKey {
         let plain = self
         return ConfigurationKey(
@@ -110,7 +110,8 @@ extension ConfigurationKey {
                     $1.targets[port] = $0.targets[port]
                     $1.network.lastPorts[port] = $0.network.lastPorts[port]
                 }
-                // A flag without a protocol must not turn off the inspection of a program that trusts Mesh-Caller.
+                // Merge the HTTP ports, because a flag without a protocol must not turn off request inspection for a program that
+                // trusts the Mesh-Caller header.
                 $1.httpPorts.merge($0.httpPorts) { _, flag in flag }
                 $1.portsBalancedByConnection.subtract($0.httpPorts.keys)
                 $1.portsBalancedByConnection.formUnion($0.portsBalancedByConnection)
@@ -155,6 +156,6 @@ extension WorkloadConfiguration {
 }
 
 extension Limits {
-    /// From here on the kernel gives ports to UDP sockets that name none.
+    /// The first port of the range from which the kernel assigns ports to UDP sockets that don't request one.
     package static let ephemeralPortsBegin: UInt16 = 32_768
 }

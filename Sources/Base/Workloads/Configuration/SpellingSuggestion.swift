@@ -1,6 +1,6 @@
 /// Suggests the intended word for a misspelt one.
 package enum SpellingSuggestion {
-    /// The known word nearest to `word`, or nil where none is near.
+    /// Returns the known word that is closest to `word`, or nil if none is close enough.
     package static func nearest(to word: String, among known: [String]) -> String? {
         let word = Array(word.prefix(64).lowercased())
         let best = known.map { (name: $0, distance: distance(word, Array($0))) }
@@ -13,8 +13,7 @@ package enum SpellingSuggestion {
         distance(Array(left.prefix(64)), Array(right))
     }
 
-    /// How many letters are added, left out, replaced or swapped with their neighbour (optimal string
-    /// alignment).
+    /// Returns the edit distance, counting insertions, deletions, substitutions and adjacent transpositions (optimal string alignment).
     private static func distance(_ left: [Character], _ right: [Character]) -> Int {
         var rows = [Array(0...right.count)]
         for (i, a) in left.enumerated() {

@@ -1,8 +1,8 @@
 import Primitives
 
-/// Where a collector takes spans by OTLP over plain HTTP: `http://127.0.0.1:4318`.
+/// The URL of a collector that receives spans by OTLP over plain HTTP, such as `http://127.0.0.1:4318`.
 package struct TelemetryEndpoint: Hashable, Sendable, CustomStringConvertible {
-    /// A name or an address, an IPv6 one without its brackets.
+    /// The collector's host name or address. An IPv6 address has no brackets.
     package let host: String
     package let port: UInt16
     /// The path before `/v1/traces`, without a trailing slash.
@@ -11,14 +11,14 @@ package struct TelemetryEndpoint: Hashable, Sendable, CustomStringConvertible {
     /// The path that spans are posted to (OTLP specification, "OTLP/HTTP Request").
     package var path: String { base + "/v1/traces" }
 
-    /// As the `Host` header and a URL spell it.
+    /// The host and port, as written in a URL and the `Host` header.
     package var authority: String {
         host.utf8.contains(UInt8(ascii: ":")) ? "[\(host)]:\(port)" : "\(host):\(port)"
     }
 
     package var description: String { "http://\(authority)\(base)" }
 
-    /// `http://HOST:PORT`, perhaps with a path; without a port, OTLP's own.
+    /// Parses `http://HOST:PORT` with an optional path. The port defaults to OTLP's standard port.
     package init(parsing text: String) throws(ConfigurationError) {
         let fix = "write http://HOST:PORT, such as http://127.0.0.1:4318, or none"
         let scheme = "http://"
@@ -48,7 +48,7 @@ package struct TelemetryEndpoint: Hashable, Sendable, CustomStringConvertible {
 }
 
 extension ConfigurationGrammar {
-    /// A collector, or `none`.
+    /// Parses a collector's URL. Returns nil for `none`.
     package static func telemetry(_ text: String) throws(ConfigurationError) -> TelemetryEndpoint? {
         text.lowercased() == "none" ? nil : try TelemetryEndpoint(parsing: text)
     }
@@ -61,6 +61,6 @@ extension ConfigurationGrammar {
 }
 
 extension Limits {
-    /// The text of a collector's address.
+    /// The maximum length of a collector's URL.
     package static let telemetryEndpointBytesMaximum = 255
 }

@@ -1,14 +1,15 @@
-// Matching of versions by prefix: `2` matches 2.0 and 2.1.3, and not 20. Names, shares and policies use this.
+// Matching of versions by prefix: `2` matches 2.0 and 2.1.3, but not 20. DNS names, traffic splits and policies use this.
 
 import Identity
 import Primitives
 
-/// The beginning of a version, by whole parts.
+/// A version prefix that consists of whole components.
 package struct VersionPrefix: Hashable, Comparable, Sendable, CustomStringConvertible {
-    /// The prefix as a DNS label: `2-1` for `v2.1`. Lower case; all but letters and digits become hyphens.
+    /// The prefix as a DNS label, such as `2-1` for `v2.1`. It is lower case, and characters other than letters and digits become
+    /// hyphens.
     package let label: String
 
-    /// Parses the version in a name. Nil if its label would be empty or too long.
+    /// Parses the version in a DNS name. Returns nil if its label would be empty or too long.
     package init?(_ text: String) {
         guard let label = VersionPrefix.label(of: text),
             label.utf8.count + MeshNames.versionMark.utf8.count <= Limits.nameBytesMaximum
@@ -16,7 +17,7 @@ package struct VersionPrefix: Hashable, Comparable, Sendable, CustomStringConver
         self.label = label
     }
 
-    /// A version as a certificate or a rule states it, of any length. If it yields no label, the text is used as it is.
+    /// Parses a version of any length from a certificate or a rule. If it yields no label, the text is used unchanged.
     package init(stated text: String) { label = VersionPrefix.label(of: text) ?? text }
 
     private static func label(of text: String) -> String? {
@@ -31,7 +32,7 @@ package struct VersionPrefix: Hashable, Comparable, Sendable, CustomStringConver
             }
         }
         if bytes.last == VersionPrefix.hyphen { bytes.removeLast() }
-        // People mean the same version by `v1.4` and `1.4`.
+        // Drop a leading `v` before a digit, because `v1.4` and `1.4` mean the same version.
         if bytes.count > 1, bytes[0] == UInt8(ascii: "v"), bytes[1] <= UInt8(ascii: "9"),
             bytes[1] != VersionPrefix.hyphen
         {
@@ -50,7 +51,7 @@ package struct VersionPrefix: Hashable, Comparable, Sendable, CustomStringConver
             && version.label.utf8.dropFirst(label.utf8.count).first == VersionPrefix.hyphen
     }
 
-    /// All prefixes that cover this one: `2-1-3`, `2-1` and `2`.
+    /// All prefixes that match this version: for `2-1-3`, these are `2-1-3`, `2-1` and `2`.
     package var covering: [VersionPrefix] {
         let cuts = label.utf8.indices.dropFirst().filter { label.utf8[$0] == VersionPrefix.hyphen }
         return [self] + cuts.map { VersionPrefix(label: String(label[..<$0])) }

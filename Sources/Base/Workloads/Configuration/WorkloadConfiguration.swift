@@ -1,5 +1,5 @@
-// A workload's configuration, and its canonical form: what `mesh config compile` writes, the launcher
-// completes with its flags, and the sidecar runs by.
+// A workload's configuration, and its canonical encoding. `mesh config compile` writes it, the launcher adds its flags to it, and
+// the sidecar enforces it.
 
 import Identity
 import Primitives
@@ -29,7 +29,7 @@ package struct ServicePort: Hashable, Sendable, Comparable, CustomStringConverti
         self.protocol = `protocol`
     }
 
-    /// In `serves`: whatever the program listens on.
+    /// The placeholder in `serves` for any port that the program listens on.
     package static let any = ServicePort(0, .tcp)
 
     package var description: String { self == .any ? "any" : "\(port)/\(`protocol`)" }
@@ -41,7 +41,7 @@ package struct ServicePort: Hashable, Sendable, Comparable, CustomStringConverti
 
 package struct WorkloadConfiguration: Hashable, Sendable {
     package enum User: Hashable, Sendable {
-        /// `root` when started by root, else `keep`.
+        /// Behaves as `root` when started by root, and otherwise as `keep`.
         case automatic
         case keep
         case root
@@ -57,7 +57,7 @@ package struct WorkloadConfiguration: Hashable, Sendable {
 
     /// How new flows are handled while their records can't be stored.
     package enum RecordKeeping: String, Hashable, Sendable {
-        /// Flows open; lost records are counted, and a gap stands in the records.
+        /// New flows are allowed. Lost records are counted, and the records show a gap.
         case optional
         /// Flows are refused.
         case required
@@ -65,7 +65,7 @@ package struct WorkloadConfiguration: Hashable, Sendable {
 
     package struct Accept: Hashable, Sendable {
         package var from: IdentityPattern
-        /// Empty: all of `serves`.
+        /// The ports that the caller may connect to; empty for all ports in `serves`.
         package var ports: [UInt16]
         /// The requests that the caller may send to HTTP ports; empty for any traffic.
         package var requests: [RequestRule]
@@ -78,7 +78,8 @@ package struct WorkloadConfiguration: Hashable, Sendable {
 
     package struct Call: Hashable, Sendable {
         package var target: WorkloadName
-        /// Nil: any port that the callee permits. Given: its listener opens at once, and waits.
+        /// The callee's port; nil for any port that the callee permits. If it is set, the sidecar listens on it immediately, and
+        /// connections wait for the callee.
         package var port: UInt16?
         package init(target: WorkloadName, port: UInt16?) {
             self.target = target
@@ -87,95 +88,94 @@ package struct WorkloadConfiguration: Hashable, Sendable {
     }
 
     package var workload: WorkloadName
-    /// False where the launcher made the name up: such a workload may call, but not serve.
+    /// Whether the workload was named explicitly. A workload whose name the launcher generated may call, but not serve.
     package var isNamed: Bool
     package var version: String
     package var command: [String]
-    /// In place of one command.
+    /// The workload's programs, if it runs several instead of a single `command`.
     package var programs: [WorkloadProgram] = []
-    /// `all`, `any`, or the name of the program with which the workload ends.
+    /// When the workload exits: after `all` programs have exited, after `any` has, or after the named program has.
     package var ends = "all"
     package var user: User
     package var serves: [ServicePort]
-    /// Where the program listens for ports of `serves`, if not there.
+    /// The program's listening port for each port of `serves` that maps to a different one.
     package var targets: [ServicePort: UInt16] = [:]
     /// The ports of `serves` that are declared as `http` or `grpc`.
     package var httpPorts: [ServicePort: HTTPProtocol] = [:]
-    /// Those of them that have `balance: connection`.
+    /// The HTTP ports that have `balance: connection`.
     package var portsBalancedByConnection: Set<ServicePort> = []
     package var accepts: [Accept]
     package var calls: [Call]
     package var egress: [Egress]
-    /// Ports of the host that lead to the workload.
+    /// The host ports that are forwarded to the workload.
     package var publish: [Publication] = []
-    /// The state's channels that other workloads receive, and those that it receives from others.
+    /// The pub/sub channels that this workload publishes to other workloads, and those that it subscribes to from them.
     package var publishes: [ChannelRule] = []
     package var subscribes: [ChannelRule] = []
     package var datapath: Datapath
     package var network = NetworkSettings()
     package var consistency: Consistency
-    /// Whether the program finds state at `state.mesh`, of whichever kind. Channels need one, which is `eventual` where
-    /// nothing else is said.
+    /// Whether the program has a state store of any kind at `state.mesh`. Channels need one, which defaults to `eventual`.
     package var hasState: Bool { consistency != .none || hasChannels }
     package var state: State
-    /// Unix sockets that the masks admit again.
+    /// The host's Unix sockets that are exposed to the program, although they are hidden by default.
     package var sockets: [String]
-    /// Names of directories in /run that the launcher makes on the host.
+    /// The names of the directories that the launcher creates in the host's /run.
     package var runDirectories: [String] = []
-    /// `address:port` where the sidecar listens for peers; empty: all addresses, a free port.
+    /// The `address:port` endpoints on which the sidecar listens for peers. If empty, it uses a free port on all addresses.
     package var listen: [String]
-    /// `address:port` that announcements carry instead of the listening addresses.
+    /// The `address:port` endpoints that announcements carry instead of the listening addresses.
     package var advertise: [String]
     package var records: RecordKeeping
-    /// How much of the flow records is kept.
+    /// The retention limits for flow records.
     package var recordBound = RecordBound()
-    /// Where spans of flows go; nil for nowhere.
+    /// The collector that receives a span for each flow; nil for none.
     package var telemetry: TelemetryEndpoint?
-    /// How much of the program's output is kept when it has no terminal; nil for none.
+    /// How much of the program's output is retained when it has no terminal; nil to retain none.
     package var log: OutputRetention?
     @Boxed package var health: HealthCheck?
     package var restart = WorkloadSpec.Restart.always
     package var needs: [Need] = []
     @Boxed package var schedule = Schedule()
-    /// When callers may find the workload; nil for as soon as it listens.
+    /// The readiness check that must pass before callers can reach the workload; nil to be reachable as soon as it listens.
     @Boxed package var readiness: Readiness?
     /// The workload's image, and the settings that its program starts with.
     @Boxed package var image = ImageSettings()
-    /// Whether programs of images run below init, and not as process 1; nil if the file doesn't say.
+    /// Whether an image's program runs under an init process, rather than as process 1; nil if the config doesn't specify it.
     package var hasInit: Bool?
-    /// Whether each of several instances has an address of its own; nil if the file doesn't say.
+    /// Whether each of several instances has its own address; nil if the config doesn't specify it.
     package var hasInstanceAddresses: Bool?
-    /// The workload's aliases for others, besides their names in the mesh.
+    /// The DNS aliases that the workload can use in addition to the names in the mesh.
     package var names: [KnownName] = []
     @Boxed package var placement = PlacementSettings()
-    /// The limits on the workload's use of its host.
+    /// The workload's resource limits.
     @Boxed package var limits = ResourceLimits()
     /// Set by `mesh-launch --beside`: the program shares the sidecar's network, and isn't started by mesh.
     package var isBeside: Bool = false
-    /// Set by `mesh-launch --beside --metrics-port`.
+    /// The port for metrics and readiness probes, set by `mesh-launch --beside --metrics-port`.
     package var metricsPort: UInt16?
 
-    /// How the workload's state is kept, where there is any.
+    /// The settings of the workload's state store, if it has one.
     package struct State: Hashable, Sendable {
         package enum Fsync: String, Hashable, Sendable, CaseIterable {
-            /// A command is answered when what it changed is on disk.
+            /// A command is answered only after its changes are on disk.
             case always
-            /// A change is on disk a tenth of a second later.
+            /// A change is flushed to disk a tenth of a second later.
             case interval
-            /// When the kernel sees fit.
+            /// The kernel decides when changes are flushed to disk.
             case none
         }
 
-        /// Commands that are atomic on their own replica only: `SET NX`, `WATCH`, scripts.
+        /// How to treat commands that are atomic only on their own replica: `SET NX`, `WATCH` and scripts.
         package enum Conditional: String, Hashable, Sendable, CaseIterable {
             case allow, warn, deny
         }
 
         package var fsync = Fsync.interval
         package var conditional = Conditional.allow
-        /// Bytes that keys and values may take; beyond, writes are refused.
+        /// The memory limit for keys and values, in bytes. Writes beyond it are rejected.
         package var memory: UInt64 = 256 << 20
-        /// Under `strong`: how many replicas vote on each change.
+        /// The number of replicas that vote on each change, with `strong` consistency.
         package var replicas: UInt64 = State.replicasUsual
 
         package static let replicasUsual: UInt64 = 3
@@ -224,11 +224,11 @@ extension WorkloadConfiguration {
         static let sockets: UInt64 = 13
         static let listen: UInt64 = 14
         static let advertise: UInt64 = 15
-        /// Keys from here on are written only where they aren't the default.
+        /// This key and the following ones are written only if their values aren't the default.
         static let records: UInt64 = 16
         static let telemetry: UInt64 = 17
         static let state: UInt64 = 20
-        /// Lines of `egress` beyond single hosts.
+        /// The `egress` entries other than a single host and port.
         static let egressRanges: UInt64 = 21
         static let publish: UInt64 = 22
         static let log: UInt64 = 24
@@ -257,7 +257,7 @@ extension WorkloadConfiguration {
 
     package static let schema: UInt64 = 1
 
-    /// The canonical form; its hash identifies the configuration.
+    /// Returns the canonical encoding, whose hash identifies the configuration.
     package func encoded() -> [UInt8] {
         var fields = CBORFields()
         fields[Key.schema] = .unsigned(WorkloadConfiguration.schema)
@@ -319,7 +319,7 @@ extension WorkloadConfiguration {
         try self.init(canonical: bytes, withPeers: true)
     }
 
-    /// - Parameter withPeers: false leaves `accepts` and `calls` empty.
+    /// Decodes the canonical form. If `withPeers` is false, `accepts` and `calls` are left empty.
     init(canonical bytes: [UInt8], withPeers: Bool) throws(CBORError) {
         let fields = try CBORFields(try CBOR(canonical: bytes), of: "workload configuration")
         guard try fields.unsigned(Key.schema, "mesh") == WorkloadConfiguration.schema else {
@@ -353,7 +353,7 @@ extension WorkloadConfiguration {
         try readAdditions(fields)
     }
 
-    /// Keys that canonical forms of earlier versions don't have.
+    /// Decodes the keys that are absent from the canonical forms of earlier versions.
     private mutating func readAdditions(_ fields: CBORFields) throws(CBORError) {
         if fields.has(Key.records) {
             records = try fields.choice(Key.records, "records")
@@ -434,7 +434,7 @@ extension WorkloadConfiguration.State {
 }
 
 extension WorkloadConfiguration.User {
-    /// As in the config file; `automatic` is spelled as nothing.
+    /// The user as written in the config file; empty for `automatic`.
     package var spelling: String {
         switch self {
         case .automatic: ""

@@ -1,15 +1,16 @@
-// A host's location, as its operator names it: hosts of one zone are close to each other.
+// A host's location, as its operator names it. Hosts in the same zone are close to each other.
 //
-// A host's node knows its zone, by its config file or by the host's labels, and tells its sidecars. Each announces it
-// with itself, so that callers find the near ones.
+// A node gets its zone from its config file or its host's labels, and passes it to its sidecars. Each sidecar includes the zone
+// in its announcements, so that callers can find nearby instances.
 
 import Primitives
 
 package struct Zone: Hashable, Comparable, Sendable, CustomStringConvertible {
-    /// In lower case, since `EU-1` and `eu-1` mean the same zone.
+    /// The zone's name in lower case, because `EU-1` and `eu-1` mean the same zone.
     package let name: String
 
-    /// As a label of Kubernetes: letters and digits, with `-`, `_` and `.` between them. Nil for anything else.
+    /// Parses a zone in the syntax of a Kubernetes label value: letters and digits, with `-`, `_` and `.` between them. Returns
+    /// nil for anything else.
     package init?(_ text: String) {
         let bytes = Array(text.lowercased().utf8)
         guard (1...Limits.zoneBytesMaximum).contains(bytes.count), let first = bytes.first,
@@ -19,13 +20,13 @@ package struct Zone: Hashable, Comparable, Sendable, CustomStringConvertible {
         name = String(decoding: bytes, as: UTF8.self)
     }
 
-    /// The zone of a host with these labels; Kubernetes' names for the label count, too.
+    /// Reads the zone from a host's labels. Kubernetes' names for the zone label are accepted too.
     package init?(labels: [String: String]) {
         guard let text = Zone.labels.lazy.compactMap({ labels[$0] }).first else { return nil }
         self.init(text)
     }
 
-    /// The labels that name a zone. The first one that a host has counts.
+    /// The host labels that specify a zone, in order of precedence.
     package static let labels = [
         "zone", "topology.kubernetes.io/zone", "failure-domain.beta.kubernetes.io/zone",
     ]
@@ -46,6 +47,6 @@ package struct Zone: Hashable, Comparable, Sendable, CustomStringConvertible {
 }
 
 extension Limits {
-    /// As the value of a label in Kubernetes.
+    /// The maximum length of a zone's name, which is the same as for a Kubernetes label value.
     package static let zoneBytesMaximum = 63
 }

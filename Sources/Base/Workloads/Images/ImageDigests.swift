@@ -3,14 +3,14 @@
 import Primitives
 
 package struct ImageDigests: Hashable, Sendable {
-    /// Keyed by the images' full names.
+    /// The digests, keyed by the images' full names.
     private var digests: [String: String] = [:]
-    /// A digest without a name: the format from when a workload had only one image.
+    /// A digest without an image name, from the older format in which a workload had only one image.
     private var only: String?
 
     package init() {}
 
-    /// `docker.io/library/nginx:1.27=sha256:…`, one a word.
+    /// Parses space-separated entries such as `docker.io/library/nginx:1.27=sha256:…`.
     package init(parsing text: String) {
         for word in text.split(separator: " ").prefix(Limits.workloadProgramsMaximum + 1) {
             let parts = word.split(separator: "=", maxSplits: 1).map(String.init)

@@ -3,12 +3,12 @@
 import Primitives
 
 package struct ImageName: Hashable, Sendable {
-    /// `docker.io` where none is written.
+    /// The registry's host; `docker.io` if the name doesn't specify one.
     package let registry: String
     package let repository: String
-    /// `latest` where neither a tag nor a digest is written.
+    /// The tag; `latest` if the name specifies neither a tag nor a digest.
     package let tag: String?
-    /// `sha256:` and 64 digits.
+    /// The digest, as `sha256:` followed by 64 hexadecimal digits.
     package let digest: String?
 
     package init(parsing written: String) throws(ConfigurationError) {
@@ -84,14 +84,14 @@ package struct ImageName: Hashable, Sendable {
         if parts.count == 2, parts[0] == "library" {
             return String(full.dropFirst(usual.count + "library/".count))
         }
-        // Without its registry, the name's first part would be read as another registry.
+        // Keep the registry if the name's first part would otherwise be parsed as a different registry.
         return ImageName.isRegistry(parts[0]) ? full : String(full.dropFirst(usual.count))
     }
 
-    /// `nginx` of `docker.io/library/nginx:1.27`.
+    /// The repository's last path component, such as `nginx` for `docker.io/library/nginx:1.27`.
     package var lastPart: String { repository.split(separator: "/").last.map(String.init) ?? repository }
 
-    /// A registry of this host, which may speak http.
+    /// Whether the registry is on this host's loopback interface, and so may use plain HTTP.
     package var isLocal: Bool {
         registry.hasPrefix("localhost:") || registry == "localhost" || registry.hasPrefix("[::1]")
             || registry.hasPrefix("127.")
@@ -103,7 +103,7 @@ package struct ImageName: Hashable, Sendable {
         part == "localhost" || part.contains(".") || part.contains(":")
     }
 
-    /// A name or address, and a port behind it.
+    /// Returns whether the text is a host name or address, optionally followed by a port.
     private static func isHost(_ text: String) -> Bool {
         var host = text
         if let colon = text.lastIndex(of: ":"), !text.hasSuffix("]") {
@@ -134,7 +134,7 @@ package struct ImageName: Hashable, Sendable {
             && text == text.lowercased()
     }
 
-    /// Letters and digits, with `.`, `_`, `__` or dashes between them.
+    /// Returns whether the text is a valid path component: lower-case letters and digits, with `.`, `_`, `__` or dashes between them.
     private static func isPart(_ text: String) -> Bool {
         var between = ""
         var isAfterLetter = false

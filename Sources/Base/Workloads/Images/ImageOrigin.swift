@@ -1,13 +1,14 @@
-// The version that an ordered image belongs to. A host of another processor runs that version's image for its own platform.
+// The multi-platform version that a deployment order's image belongs to. A host with another CPU architecture runs that version's
+// image for its own platform.
 
 import Primitives
 
 package struct ImageOrigin: Hashable, Sendable {
-    /// Of the ordered image, as images have it: `amd64`.
+    /// The CPU architecture of the order's image, in image notation, such as `amd64`.
     package var architecture: String
-    /// The digest that the tag had in its registry; empty for an image that was built or imported.
+    /// The digest that the tag resolved to in its registry; empty for an image that was built or imported.
     package var index: String
-    /// The architectures for which the registry has that version.
+    /// The architectures for which the registry has this version of the image.
     package var platforms: [String]
 
     package init(of image: StoredImage) {
@@ -16,7 +17,7 @@ package struct ImageOrigin: Hashable, Sendable {
         platforms = image.platforms
     }
 
-    /// Whether a host of this architecture needs another image than the ordered one, and can have it.
+    /// Returns whether a host of the given architecture needs a different image than the order's, and the registry has one.
     package func hasOtherImage(for own: String) -> Bool { architecture != own && platforms.contains(own) }
 
     var item: CBOR { .array([.text(architecture), .text(index), .texts(platforms)]) }

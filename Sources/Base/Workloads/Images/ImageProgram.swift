@@ -7,21 +7,21 @@ package struct ImageProgram: Hashable, Sendable {
     package var words: [String]
     package var environment: [String]
     package var directory: String
-    /// The volumes that the image declares, except where the configuration mounts one.
+    /// The volume paths that the image declares, except those at which the configuration mounts a volume.
     package var volumes: [String]
     package var stopSignal: Int32
 
     package static let path = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
     /// - Parameters:
-    ///   - command: the words that were given, or the configuration's.
-    ///   - hostName: what the program finds as its host's name.
-    ///   - terminal: TERM of whoever starts it, where that is known.
+    ///   - command: the arguments from the command line, or else from the configuration.
+    ///   - hostName: the host name that the program sees.
+    ///   - terminal: the TERM variable of the starting user, if known.
     package init(
         _ image: StoredImage, _ settings: ImageSettings, command: [String], hostName: String, home: String,
         terminal: String?
     ) {
-        // As docker has it: another entrypoint does away with the image's own command, too.
+        // As in Docker, overriding the entrypoint also discards the image's default command.
         let usual = settings.entrypoint.isEmpty ? image.command : []
         let entrypoint = settings.entrypoint.isEmpty ? image.entrypoint : settings.entrypoint
         words = (entrypoint == [""] ? [] : entrypoint) + (command.isEmpty ? usual : command)
@@ -44,7 +44,7 @@ package struct ImageProgram: Hashable, Sendable {
             !settings.volumes.contains { $0.target == target }
         }
         let signal = settings.stopSignal.isEmpty ? image.stopSignal : settings.stopSignal
-        // Any signal may be given by number; an invalid one isn't worth a failure.
+        // Accept any signal by number, and fall back to SIGTERM for an invalid signal rather than failing.
         let number = Int32(signal).flatMap { (1...64).contains($0) ? $0 : nil }
         stopSignal =
             number ?? (try? ConfigurationGrammar.stopSignal(signal)).flatMap {
@@ -55,7 +55,7 @@ package struct ImageProgram: Hashable, Sendable {
 }
 
 extension ImageSettings {
-    /// The capabilities that docker leaves to root in a container.
+    /// The capabilities that Docker grants to root in a container by default.
     private static let usualCapabilities = [
         "CHOWN", "DAC_OVERRIDE", "FSETID", "FOWNER", "MKNOD", "NET_RAW", "SETGID", "SETUID", "SETFCAP",
         "SETPCAP",
@@ -73,7 +73,7 @@ extension ImageSettings {
         }
         let added = capabilities.filter { !$0.hasPrefix("-") }
         let taken = capabilities.filter { $0.hasPrefix("-") }.map { String($0.dropFirst()) }
-        // -ALL with NET_ADMIN leaves that one; ALL with -CHOWN all but that one.
+        // Specific names override ALL: -ALL with NET_ADMIN leaves only NET_ADMIN, and ALL with -CHOWN leaves all but CHOWN.
         let start = taken.contains("ALL") ? 0 : bits(ImageSettings.usualCapabilities)
         return (start | bits(added)) & ~bits(taken.filter { $0 != "ALL" })
     }

@@ -1,4 +1,4 @@
-// The user that a program of an image runs as, by the image's own /etc/passwd and /etc/group.
+// The user that an image's program runs as, resolved with the image's own /etc/passwd and /etc/group.
 
 import Primitives
 
@@ -11,15 +11,15 @@ package struct ImageUser: Hashable, Sendable {
 
     /// - Parameters:
     ///   - text: `www-data`, `33`, `33:33` or `www-data:www-data`; empty for root.
-    ///   - passwd: the image's /etc/passwd; empty where it has none.
-    ///   - group: its /etc/group.
+    ///   - passwd: the contents of the image's /etc/passwd; empty if it has none.
+    ///   - group: the contents of the image's /etc/group.
     package init(_ text: String, passwd: [UInt8], group: [UInt8]) throws(ConfigurationError) {
         let parts = text.split(separator: ":", maxSplits: 1, omittingEmptySubsequences: false).map(
             String.init)
         let wanted = parts[0].isEmpty ? "0" : parts[0]
         let users = ImageUser.entries(passwd, fields: 6)
         let number = UInt32(wanted)
-        // A name that is made of digits is a name first.
+        // Look up the text as a user name first, even if it consists of digits, and then as a user id.
         let known =
             users.first { $0[0] == wanted } ?? number.flatMap { id in users.first { UInt32($0[2]) == id } }
         guard let userID = known.flatMap({ UInt32($0[2]) }) ?? number else {
@@ -50,7 +50,7 @@ package struct ImageUser: Hashable, Sendable {
         }.compactMap { UInt32($0[2]) }.filter { $0 != own }
     }
 
-    /// The lines that have at least so many fields.
+    /// Splits a passwd or group file into lines of colon-separated fields, skipping lines with fewer than `fields` fields.
     private static func entries(_ file: [UInt8], fields: Int) -> [[String]] {
         file.split(separator: UInt8(ascii: "\n")).compactMap { line in
             guard line.first != UInt8(ascii: "#") else { return nil }

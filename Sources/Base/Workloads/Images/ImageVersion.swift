@@ -1,10 +1,10 @@
-// The version of a workload that names none: its image's tag, so that `web:1.4` and `web:2.0` are told apart.
+// A workload that specifies no version uses its image's tag, so that `web:1.4` and `web:2.0` can be distinguished.
 
 import Identity
 import Primitives
 
 extension WorkloadConfiguration {
-    /// As certificates have it, and so policies, records, metrics and `mesh policy split`.
+    /// The version that appears in certificates, and therefore in policies, records, metrics and `mesh policy split`.
     package var statedVersion: String {
         guard version == WorkloadConfiguration.noVersion, let image = images.first,
             let tag = (try? ImageName(parsing: image.name))?.tag, tag != "latest",
@@ -13,6 +13,6 @@ extension WorkloadConfiguration {
         return tag
     }
 
-    /// Where the file gives none.
+    /// The version of a workload whose config specifies none.
     static let noVersion = "0"
 }

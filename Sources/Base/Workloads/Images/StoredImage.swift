@@ -11,25 +11,26 @@ package struct StoredImage: Hashable, Sendable {
     package var entrypoint: [String] = []
     package var command: [String] = []
     package var environment: [String] = []
-    /// `www-data`, `33` or `33:33`; empty for root.
+    /// The user that the program runs as: `www-data`, `33` or `33:33`; empty for root.
     package var user = ""
     package var directory = ""
     package var volumes: [String] = []
-    /// `80/tcp`.
+    /// The ports that the image exposes, such as `80/tcp`.
     package var ports: [String] = []
     package var stopSignal = ""
     package var healthCheck: HealthCheck?
-    /// `NAME=value`.
+    /// The image's labels, each as `NAME=value`.
     package var labels: [String] = []
-    /// `amd64`, as images have it.
+    /// The CPU architecture in image notation, such as `amd64`.
     package var architecture = ""
-    /// The size of the layers, as they are transferred.
+    /// The total transfer size of the layers, in bytes.
     package var bytes: UInt64 = 0
-    /// When it was brought here, in milliseconds since 1970.
+    /// The time at which the image was stored on this host, in milliseconds since 1970.
     package var arrived: UInt64 = 0
     /// Whether all files belong to the user who fetched the image, since that user has no subordinate ids.
     package var hasOneOwner = false
-    /// See `ImageOrigin`. Both are empty unless this release has pulled the image from a registry.
+    /// The digest of the image's registry index, and the index's platforms (see `ImageOrigin`). Both are empty unless this
+    /// release has pulled the image from a registry.
     package var index = ""
     package var platforms: [String] = []
 
@@ -38,10 +39,10 @@ package struct StoredImage: Hashable, Sendable {
         self.digest = digest
     }
 
-    /// The last part of the digest, by which its directories are called.
+    /// The digest without its `sha256:` prefix, which names the image's directories.
     package var hash: String { String(digest.dropFirst("sha256:".count)) }
 
-    /// The directory of the image's files. The tree with a single owner is a separate one.
+    /// The name of the directory with the image's files. The single-owner variant has a separate directory.
     package var treeName: String { hasOneOwner ? hash + ".one" : hash }
 }
 
@@ -102,7 +103,7 @@ extension StoredImage {
         ).known
         do throws(CBORError) {
             self.init(name: try fields.text(Key.name, "name"), digest: try fields.text(Key.digest, "digest"))
-            // The digest becomes the name of a directory.
+            // Validate the digest, because it becomes the name of a directory.
             guard ImageName.isDigest(digest) else { throw .unexpected(field: "digest") }
             entrypoint = try fields.texts(Key.entrypoint, "entrypoint")
             command = try fields.texts(Key.command, "command")
@@ -123,7 +124,7 @@ extension StoredImage {
                 platforms = try fields.texts(Key.platforms, "platforms")
                 guard ImageName.isDigest(index) else { throw .unexpected(field: "index") }
             }
-            // A NUL byte would truncate a C string.
+            // Reject NUL bytes, which would truncate a C string.
             for text in entrypoint + command + environment + volumes + [user, directory]
             where text.utf8.contains(0) { throw .unexpected(field: "text") }
         } catch { throw .malformed(error) }

@@ -9,7 +9,7 @@ package struct TarRefusal: Error, Equatable {
 package struct TarHeader {
     package enum Kind { case file, hardLink, link, device, directory, pipe }
 
-    /// The values that extension headers give to the next entry.
+    /// The values with which extension headers override the next entry's header.
     package struct Overrides {
         fileprivate var name: [UInt8]?
         fileprivate var target: [UInt8]?
@@ -46,7 +46,7 @@ package struct TarHeader {
     package var mode: Int
     package private(set) var size: Int
 
-    /// Nil for the block of zeros that ends a stream.
+    /// Parses a header block. Returns nil for the block of zeros that ends a stream.
     ///
     /// - Parameter bytes: at least one block.
     package init?(_ bytes: [UInt8]) throws(TarRefusal) {
@@ -65,7 +65,7 @@ package struct TarHeader {
         )
     }
 
-    /// - Parameter type: the format's flag, such as `0` for a file.
+    /// - Parameter type: the tar type flag, such as `0` for a regular file.
     package init(type: Unicode.Scalar, name: [UInt8], size: Int) {
         block = [UInt8](repeating: 0, count: TarHeader.blockBytes)
         block[Field.type] = UInt8(ascii: type)
@@ -82,19 +82,19 @@ package struct TarHeader {
         set { self[Field.group] = Int(newValue) }
     }
 
-    /// In seconds since 1970.
+    /// The modification time, in seconds since 1970.
     package var modified: Int {
         get { self[Field.modified] }
         set { self[Field.modified] = max(0, newValue) }
     }
 
-    /// - Parameter number: as `st_rdev` has it.
+    /// Sets the device's major and minor numbers from an `st_rdev` value.
     package mutating func setDevice(_ number: UInt64) {
         self[Field.deviceMajor] = Int(number >> 8 & 0xFFF)
         self[Field.deviceMinor] = Int(number & 0xFF | number >> 12 & 0xFFF00)
     }
 
-    /// A numeric field. A value that is too large for octal digits has GNU's binary form.
+    /// Accesses a numeric field. A value that is too large for octal digits uses GNU's binary form.
     private subscript(field: Range<Int>) -> Int {
         get { (try? TarHeader.number(block[field])) ?? 0 }
         set {
@@ -110,7 +110,7 @@ package struct TarHeader {
 
     package var isExtension: Bool { "LKxg".unicodeScalars.contains(type) }
 
-    /// Nil for sparse files, and for the other kinds that mesh never asks for.
+    /// The entry's kind; nil for sparse files and other unsupported types.
     package var kind: Kind? {
         switch type {
         case "0", "\0", "7": .file
@@ -130,7 +130,7 @@ package struct TarHeader {
         size = kind == .file ? overrides.size ?? size : 0
     }
 
-    /// In GNU's format, with the extension headers for long names.
+    /// Returns the header in GNU format, preceded by extension headers for long names.
     package func encoded() -> [UInt8] {
         var bytes: [UInt8] = []
         for (type, text) in [(UInt8(ascii: "K"), target), (UInt8(ascii: "L"), name)] where text.count >= 100 {
@@ -167,7 +167,7 @@ package struct TarHeader {
         block.indices.reduce(0) { $0 + (Field.checksum.contains($1) ? 0x20 : Int(block[$1])) }
     }
 
-    /// Octal digits, or GNU's binary form.
+    /// Parses a numeric field, which is either octal digits or GNU's binary form.
     private static func number(_ field: ArraySlice<UInt8>) throws(TarRefusal) -> Int {
         if field.first == 0x80, field.dropFirst().dropLast(7).allSatisfy({ $0 == 0 }) {
             return field.suffix(7).reduce(0) { $0 << 8 | Int($1) }
@@ -188,7 +188,7 @@ extension TarHeader.Overrides {
         }
     }
 
-    /// Each record is `LENGTH KEY=VALUE` and a line end.
+    /// Parses pax extended header records, each of which is `LENGTH KEY=VALUE` and a newline.
     private mutating func add(records: ArraySlice<UInt8>) throws(TarRefusal) {
         var rest: ArraySlice<UInt8> = records
         while !rest.isEmpty {

@@ -1,4 +1,4 @@
-// The addresses of a domain's workloads and instances, as their orders determine them.
+// The virtual addresses of a domain's workloads and instances, as determined by their deployment orders.
 
 import Identity
 import Primitives
@@ -6,18 +6,18 @@ import Primitives
 package struct AddressBook: Sendable {
     package struct Holder: Hashable, Sendable, CustomStringConvertible {
         package let workload: WorkloadName
-        /// Nil for the workload's own address.
+        /// The instance's label; nil if the address belongs to the workload as a whole.
         package let label: String?
 
         package var description: String { (label.map { "instance \($0) of " } ?? "") + "\(workload)" }
     }
 
-    /// Salts that are tried. With hundreds of instances none may be free.
+    /// The number of salts that are tried. With hundreds of instances, all of them may cause collisions.
     private static let saltsMaximum: UInt16 = 256
 
     private let domain: TrustDomainID
     private let hosts: [String]
-    /// By the addresses in the original range.
+    /// The owners of each address, keyed by the address in the original range (198.18.0.0/15).
     private var holders: [UInt32: [Holder]] = [:]
 
     package init(domain: TrustDomainID, hosts: [String], specs: [WorkloadSpec]) {
@@ -26,7 +26,7 @@ package struct AddressBook: Sendable {
         for spec in specs { add(spec) }
     }
 
-    /// Replaces the instances of the spec's workload.
+    /// Adds the addresses of the spec's workload and its instances, replacing the workload's previous entries.
     package mutating func add(_ spec: WorkloadSpec) {
         let name: WorkloadName = spec.workload
         let own = Holder(workload: name, label: nil)
@@ -49,7 +49,8 @@ package struct AddressBook: Sendable {
         }
     }
 
-    /// The first salt that gives each instance a free address. The former one is preferred, since another needs a restart.
+    /// Returns a salt that gives each instance a free address, if there is one. Prefers the `former` salt, because changing it
+    /// requires a restart.
     package func salt(for spec: WorkloadSpec, after former: UInt16?) -> UInt16 {
         let own: UInt32 = VirtualAddresses.preferred(spec.workload, domain: domain)
         func isFree(_ salt: UInt16) -> Bool {
@@ -63,7 +64,7 @@ package struct AddressBook: Sendable {
         return (0..<AddressBook.saltsMaximum).first(where: isFree) ?? former ?? 0
     }
 
-    /// Each instance whose address another holder has too.
+    /// The address collisions: each instance whose address also belongs to another workload or instance.
     package var clashes: [(instance: Holder, other: Holder)] {
         holders.filter { $0.value.count > 1 }.sorted { $0.key < $1.key }.compactMap { _, all in
             guard let index = all.lastIndex(where: { $0.label != nil }) else { return nil }
@@ -71,7 +72,7 @@ package struct AddressBook: Sendable {
         }
     }
 
-    /// - Parameter address: of either half of a range.
+    /// Returns the owners of a virtual address, which may be in either half of any mesh range.
     package func holders(at address: UInt32) -> [Holder] {
         holders[MeshRange.original.first | address & 0xFFFF] ?? []
     }

@@ -1,8 +1,7 @@
-// DNS messages (RFC 1035 §4): the questions of the workload's resolver and our answers to them.
+// DNS messages (RFC 1035 §4): the queries of the workload's resolver, and the sidecar's responses.
 //
-// We read one question, with the EDNS size that came beside it (RFC 6891), and write its answer. What we
-// can't read is answered FORMERR where at least the header is there, and dropped otherwise. Names in
-// questions are never compressed by a resolver; a pointer in one is refused.
+// A query has one question and an optional EDNS payload size (RFC 6891). An unparsable query gets FORMERR if it has at least a
+// header, and is dropped otherwise. Resolvers never compress names in questions, so a compression pointer in one is rejected.
 
 import Identity
 import Primitives
@@ -16,13 +15,13 @@ package struct DNSQuestion: Hashable, Sendable {
 
     package var id: UInt16
     package var recursionDesired: Bool
-    /// The question as it came, name, type and class: repeated in the answer, letter case and all.
+    /// The raw question section (name, type and class), which the response repeats with its letter case preserved.
     package var section: [UInt8]
-    /// Lower case, without the last dot.
+    /// The queried name, in lower case and without the trailing dot.
     package var name: String
-    /// The numeric type; `kind` where we answer it with records.
+    /// The numeric query type. `kind` maps it to A, PTR or AAAA.
     package var type: UInt16
-    /// The largest UDP answer that the resolver takes, 512 where it doesn't say.
+    /// The largest UDP response that the resolver accepts; 512 bytes if it doesn't specify a size.
     package var payloadBytesMaximum: Int
     package var hasEDNS: Bool
 
@@ -30,9 +29,9 @@ package struct DNSQuestion: Hashable, Sendable {
 }
 
 package enum DNSRefusal: Error, Hashable, Sendable {
-    /// Not even a header, or no question: no answer at all.
+    /// The message is shorter than a header, or isn't a query, so it gets no response.
     case drop
-    /// Answer with this response code and the id that was read.
+    /// Respond with this response code and the query's id.
     case answer(id: UInt16, code: UInt8)
 }
 
@@ -66,7 +65,7 @@ extension DNSQuestion {
         section = Array(bytes[12..<end + 4])
         payloadBytesMaximum = 512
         hasEDNS = false
-        // OPT: root name, type 41, and the payload size where others have their class.
+        // Check for an EDNS OPT record: the root name, type 41, and the payload size in the class field.
         let additional = end + 4
         if DNSQuestion.count(bytes, at: 10) >= 1, DNSQuestion.count(bytes, at: 6) == 0,
             DNSQuestion.count(bytes, at: 8) == 0, additional + 11 <= bytes.count,
@@ -107,7 +106,7 @@ extension DNSQuestion {
 // MARK: - Answers
 
 extension DNSQuestion {
-    /// How long resolvers may keep an answer: short, since a name's fate may change at any time.
+    /// How long resolvers may cache an answer. It is short, because a name's resolution may change at any time.
     package static let timeToLiveSeconds: UInt32 = 5
 
     package func answer(code: UInt8) -> [UInt8] { response(code: code, records: []) }
@@ -119,7 +118,9 @@ extension DNSQuestion {
         return response(code: DNSCode.noError, records: records)
     }
 
-    /// - Parameter aliases: valid host names, at most `Limits.dnsAliasesMaximum`. The last is the canonical name.
+    /// Returns a response with a CNAME chain and the addresses of its last name.
+    ///
+    /// - Parameter aliases: at most `Limits.dnsAliasesMaximum` valid host names. The last is the canonical name.
     package func answer(aliases: [String], addresses: [IPAddress]) -> [UInt8] {
         let timeToLive: UInt32 = DNSQuestion.timeToLiveSeconds
         var records: [[UInt8]] = []
@@ -150,12 +151,12 @@ extension DNSQuestion {
             ])
     }
 
-    /// The type of questions for services (RFC 2782).
+    /// The type of SRV queries (RFC 2782).
     package static let services: UInt16 = 33
 
     package func answer(services: [ServiceTarget]) -> [UInt8] {
         let records = services.map { place in
-            // Priority and weight are the same for all.
+            // All SRV records have priority 0 and weight 0.
             let data =
                 [0, 0, 0, 0, UInt8(place.port >> 8), UInt8(place.port & 0xFF)]
                 + DNSQuestion.spelled(place.host)
@@ -173,7 +174,7 @@ extension DNSQuestion {
         return data + [0]
     }
 
-    /// The same answer with the truncation bit and no records, for UDP where it would be too long.
+    /// Returns the response unchanged if it fits the resolver's UDP size, and otherwise one with the truncation bit and no records.
     package func fitting(_ response: [UInt8]) -> [UInt8] {
         guard response.count > payloadBytesMaximum else { return response }
         var short = self.response(code: response[3] & 0x0F, records: [])
@@ -181,12 +182,14 @@ extension DNSQuestion {
         return short
     }
 
-    /// An answer to what couldn't be read as a question.
+    /// Returns a header-only error response, for a query that couldn't be parsed or isn't supported.
     package static func refusal(id: UInt16, code: UInt8) -> [UInt8] {
         [UInt8(id >> 8), UInt8(id & 0xFF), 0x80, 0x80 | code, 0, 0, 0, 0, 0, 0, 0, 0]
     }
 
-    /// - Parameter owner: the offset of the record's name in the message. The question's name is at 12.
+    /// Encodes a resource record.
+    ///
+    /// - Parameter owner: the offset of the record's name in the message. The question's name is at offset 12.
     private func record(type: UInt16, _ timeToLive: UInt32, _ data: [UInt8], owner: Int = 12) -> [UInt8] {
         var bytes: [UInt8] = [0xC0 | UInt8(owner >> 8 & 0x3F), UInt8(owner & 0xFF)]
         bytes += [0, UInt8(type & 0xFF), 0, 1]
@@ -197,7 +200,7 @@ extension DNSQuestion {
 
     private func response(code: UInt8, records: [[UInt8]]) -> [UInt8] {
         var out: [UInt8] = [UInt8(id >> 8), UInt8(id & 0xFF)]
-        // A response, authoritative, recursion available; recursion desired as it was asked.
+        // Set the flags for an authoritative response with recursion available, and echo the query's recursion-desired bit.
         out += [0x84 | (recursionDesired ? 1 : 0), 0x80 | code]
         out += [0, 1, UInt8(records.count >> 8 & 0xFF), UInt8(records.count & 0xFF), 0, 0]
         out += [0, hasEDNS ? 1 : 0]
@@ -207,6 +210,6 @@ extension DNSQuestion {
         return out
     }
 
-    /// Our own OPT record: 4,096 bytes over UDP.
+    /// The EDNS OPT record of responses, which advertises 4,096 bytes over UDP.
     static let extensions: [UInt8] = [0, 0, 41, 0x10, 0x00, 0, 0, 0, 0, 0, 0]
 }

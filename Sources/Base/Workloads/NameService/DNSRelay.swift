@@ -1,13 +1,12 @@
-// Records that other name servers know, passed on to the workload's resolver.
+// Forwards records from other name servers to the workload's resolver.
 
 import Primitives
 
 extension DNSQuestion {
-    /// The answer of another name server, to the same question, as ours: without its other sections. Nil
-    /// where it can't be read, or answers something else.
+    /// Converts another name server's response to this question into the sidecar's own, keeping only the answer section. Returns
+    /// nil if it can't be parsed, or answers a different question.
     ///
-    /// Names in records point back into the message. They stay right, since all before them is as long as it
-    /// was.
+    /// Compression pointers in the records stay valid, because everything before the records keeps its length.
     package func answer(relaying response: [UInt8]) -> [UInt8]? {
         guard response.count >= 12, response[2] & 0x80 != 0, DNSQuestion.count(response, at: 4) == 1,
             let (name, nameEnd) = DNSQuestion.name(in: response, at: 12), name == self.name,
@@ -29,12 +28,12 @@ extension DNSQuestion {
         return out
     }
 
-    /// Name, type, class, time to live, length, data.
+    /// Returns the offset after the record (name, type, class, time to live, length, data) at `start`, or nil if it is malformed.
     private static func endOfRecord(_ bytes: [UInt8], at start: Int) -> Int? {
         var offset = start
         while offset < bytes.count {
             let length = Int(bytes[offset])
-            // A pointer ends a name, and so does the root.
+            // A name ends with either a compression pointer or the empty root label.
             if length & 0xC0 == 0xC0 {
                 offset += 2
                 break
@@ -50,8 +49,9 @@ extension DNSQuestion {
 }
 
 extension Limits {
-    /// A response of another name server; by TCP it may be as long.
+    /// The maximum size of another name server's response, which is the limit of DNS over TCP.
     package static let dnsResponseBytesMaximum = 65_535
-    /// CNAME records of one answer. A longer chain is omitted, and the addresses belong to the question's name.
+    /// The maximum number of CNAME records in one answer. A longer chain is omitted, and the addresses are returned for the
+    /// queried name.
     package static let dnsAliasesMaximum = 16
 }

@@ -8,7 +8,7 @@ package struct HostsFile: Sendable {
 
     package init(_ bytes: [UInt8]) { self.bytes = bytes }
 
-    /// - Parameter name: in lower case, without the last dot.
+    /// Returns whether the file lists `name`, which must be in lower case and without a trailing dot.
     package func contains(_ name: String) -> Bool {
         let wanted: [UInt8] = Array(name.utf8)
         return firstEntry { words in
@@ -18,10 +18,10 @@ package struct HostsFile: Sendable {
         } != nil
     }
 
-    /// The first name of the address's first line, which is what gethostbyaddr(3) returns.
+    /// Returns the first name on the address's first line, as gethostbyaddr(3) does.
     package func name(of address: IPAddress) -> String? {
         let entry: [ArraySlice<UInt8>]? = firstEntry { words in
-            // Files that block names have very many lines for 0.0.0.0, which aren't worth parsing.
+            // Skip 0.x addresses without parsing them, because blocklists have very many lines for 0.0.0.0.
             !words[0].starts(with: "0.".utf8)
                 && IPAddress(literal: String(decoding: words[0], as: UTF8.self)) == address
         }

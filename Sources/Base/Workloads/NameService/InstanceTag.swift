@@ -1,16 +1,16 @@
-// The facts by which one of a workload's instances has an address and a name of its own.
+// The data that gives a single instance of a workload its own address and DNS name.
 
 import Identity
 import Primitives
 
-/// Every sidecar hashes a tag with its workload's name, and so comes to the same address for it.
+/// Identifies one instance for addressing. Every sidecar hashes the tag with the workload's name, and so computes the same address.
 package struct InstanceTag: Hashable, Comparable, Sendable {
-    /// The number of the instance's slot from 1 on, or its host's name. A successor has the same label.
+    /// The instance's 1-based slot number, or its host's name. An instance that replaces it has the same label.
     package let label: String
-    /// `mesh apply` chooses a salt by which no two addresses are equal.
+    /// The salt of the address hash, which `mesh apply` chooses so that addresses don't collide.
     package let salt: UInt16
 
-    /// `web.i--LABEL.mesh` has to be a name of the DNS.
+    /// The maximum length of a label, so that `web.i--LABEL.mesh` is a valid DNS name.
     package static let labelBytesMaximum = 60
 
     package init(label: String, salt: UInt16) {
@@ -28,16 +28,17 @@ package struct InstanceTag: Hashable, Comparable, Sendable {
     }
 }
 
-/// An instance's statement about itself. The runner tells it to the launcher, the launcher to the sidecar, and that to its peers.
+/// An instance's addressing information. The runner passes it to the launcher, the launcher to the sidecar, and the sidecar to
+/// its peers.
 package struct InstanceStatement: Hashable, Sendable {
     package var tag: InstanceTag
-    /// The first labels of the names that list the workload's instances, or `anyName`.
+    /// The first labels of the DNS names that resolve to a list of the workload's instances, or `anyName` for all names.
     package var listNames: [String]
 
     package static let anyName = "*"
     package static let listNamesMaximum = 16
     package static let variableName = "MESH_INSTANCE_ADDRESS"
-    /// In the instance's directory. Launchers of earlier releases leave none, and give the workload's address.
+    /// The name of the file in the instance's directory. Launchers of earlier releases don't write it, and use the workload's address.
     package static let fileName = "address"
 
     package init(_ tag: InstanceTag, listNames: [String] = []) {
@@ -45,7 +46,7 @@ package struct InstanceStatement: Hashable, Sendable {
         self.listNames = Array(listNames.prefix(InstanceStatement.listNamesMaximum))
     }
 
-    /// Label, salt and names, with a space between them.
+    /// The label, salt and list names, separated by spaces.
     package var encoded: [UInt8] {
         Array(([tag.label, "\(tag.salt)"] + listNames).joined(separator: " ").utf8)
     }
@@ -58,16 +59,16 @@ package struct InstanceStatement: Hashable, Sendable {
         self.init(InstanceTag(label: words[0], salt: salt), listNames: Array(words.dropFirst(2)))
     }
 
-    /// Whether this name stands for a list of the workload's instances.
+    /// Returns whether the DNS name `name` resolves to a list of the workload's instances.
     package func isListed(by name: String) -> Bool {
         let first = String(name.prefix { $0 != "." })
         return listNames.contains { $0 == InstanceStatement.anyName || $0 == first }
     }
 }
 
-/// An order's decision on the addresses of its instances.
+/// How a deployment order assigns addresses to its instances.
 package enum InstanceAddressing: Hashable, Sendable {
-    /// All have the workload's address.
+    /// All instances share the workload's address.
     case shared
     case own(salt: UInt16, listNames: [String])
 
@@ -89,25 +90,25 @@ package enum InstanceAddressing: Hashable, Sendable {
 }
 
 extension WorkloadSpec {
-    /// Nil where the instances share the workload's address.
+    /// Returns an instance's addressing information, or nil if the instances share the workload's address.
     ///
     /// - Parameters:
-    ///   - number: of the instance's slot, from 0 on.
-    ///   - host: nil outside a domain.
+    ///   - number: the instance's 0-based slot number.
+    ///   - host: the host's name; nil outside a domain.
     package func statement(ofInstance number: UInt32, on host: String?) -> InstanceStatement? {
         guard case .own(let salt, let listNames)? = addressing else { return nil }
         let label: String = (placement.count == .eachHost ? host : nil) ?? "\(UInt64(number) + 1)"
         return InstanceStatement(InstanceTag(label: label, salt: salt), listNames: listNames)
     }
 
-    /// Whether the instances of the two specs differ in their addresses or lists, which only a start changes.
+    /// Returns whether the two specs give their instances different addresses or list names, which can change only by a restart.
     package func hasOtherAddresses(than other: WorkloadSpec) -> Bool {
         statement(ofInstance: 0, on: "host") != other.statement(ofInstance: 0, on: "host")
     }
 }
 
 extension PlacementSettings {
-    /// The most instances that may run at once; nil where each host has one.
+    /// The maximum number of instances that may run at once; nil if each host runs one.
     package var mostInstances: UInt64? {
         guard case .number(let number) = count else { return nil }
         return max(number, range?.most ?? 0)

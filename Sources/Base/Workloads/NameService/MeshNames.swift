@@ -4,37 +4,40 @@ import Identity
 import Primitives
 
 package enum MeshNames {
-    /// Where a workload finds its state; no workload is called so.
+    /// The DNS name of a workload's own state store. No workload may have this name.
     package static let state = "state.mesh"
-    /// The prefix of a version's label.
+    /// The prefix of a DNS label that selects a version.
     static let versionMark = "v--"
-    /// The prefix of an instance's label.
+    /// The prefix of a DNS label that selects an instance.
     static let instanceMark = "i--"
-    /// `tasks.web` lists the instances of `web`, as under swarm.
+    /// The prefix of names that list instances: `tasks.web` lists the instances of `web`, as in Docker Swarm.
     package static let listPrefix = "tasks."
 
-    /// A question's name, as far as the mesh knows such names.
+    /// The meaning of a queried DNS name to the mesh.
     package enum Reading: Hashable, Sendable {
         case workload(WorkloadName)
-        /// A workload's instances that have a version: `web.v--2.mesh`, `web.v--2.shop.mesh`.
+        /// The instances of a workload that have a given version: `web.v--2.mesh`, `web.v--2.shop.mesh`.
         case version(WorkloadName, VersionPrefix)
         /// A single instance, by its label: `web.i--2.mesh`, `web.i--2.shop.mesh`.
         case instance(WorkloadName, String)
-        /// `mesh` itself, or a name under it that no workload can have.
+        /// `mesh` itself, or a name under it that can't refer to any workload.
         case meshOther
         /// An address under in-addr.arpa or ip6.arpa.
         case reverse(IPAddress)
         case outside
     }
 
-    /// `my-db` for `my_db`: files of other tools have `_` in names, which no workload's has.
+    /// Replaces underscores with hyphens (`my_db` becomes `my-db`), because other tools' files allow `_` in names and workload
+    /// names don't.
     package static func dashed(_ text: String) -> String {
         String(text.map { $0 == "_" ? "-" : $0 })
     }
 
+    /// Classifies a queried DNS name.
+    ///
     /// - Parameters:
-    ///   - name: lower case, without the last dot.
-    ///   - namespace: of the workload that asks.
+    ///   - name: the name in lower case, without the trailing dot.
+    ///   - namespace: the querying workload's namespace.
     package static func read(_ name: String, namespace: String) -> Reading {
         let labels = name.split(separator: ".", omittingEmptySubsequences: false).map(String.init)
         if labels.last == "mesh" {
@@ -73,7 +76,8 @@ package enum MeshNames {
             ? .instance(workload, rest) : nil
     }
 
-    /// The instances that `web-2`, `shop-web-2` or `shop_web_2` may stand for, the longest workload's name first.
+    /// Returns the instances that a name such as `web-2`, `shop-web-2` or `shop_web_2` may refer to, with the longest workload
+    /// name first.
     package static func instances(called name: String, namespace: String)
         -> [(workload: WorkloadName, label: String, hasProject: Bool)]
     {
@@ -83,7 +87,7 @@ package enum MeshNames {
             whole.hasPrefix(namespace + "-") ? [String(whole.dropFirst(namespace.count + 1))] : []
         return ([whole] + short).flatMap { text in
             text.indices.reversed().filter { text[$0] == "-" }.compactMap { dash in
-                // A hostname has two dashes where one would hide another workload.
+                // Skip repeated dashes, because a hostname uses two if a single dash would shadow another workload's name.
                 let label = String(text[dash...].drop { $0 == "-" })
                 guard InstanceTag.isLabel(label),
                     let workload = try? WorkloadName(namespace: namespace, name: String(text[..<dash]))
@@ -93,7 +97,7 @@ package enum MeshNames {
         }
     }
 
-    /// The name that a PTR question is answered with, as the asking workload would write it.
+    /// Returns the DNS name for a PTR answer, in the form that a workload in `namespace` would use.
     package static func spell(
         _ workload: WorkloadName, version: VersionPrefix? = nil, instance: String? = nil, namespace: String
     ) -> String {

@@ -1,10 +1,10 @@
-// The IPv4 addresses by which one workload sees the mesh: a /15.
+// The /15 range of IPv4 addresses through which one workload sees the mesh.
 //
 //   x.y.0.1        the gateway of the user-space stack      x.y.0.53       the name service
-//   x.y.0.2        reserved for libslirp                  x.y.0.63       `state.mesh`
-//   x.y.1.0 …      workloads                              x.(y+1).1.0 …  their local halves
+//   x.y.0.2        reserved for libslirp                    x.y.0.63       `state.mesh`
+//   x.y.1.0 …      workloads                                x.(y+1).1.0 …  their source addresses for loopback deliveries
 //
-// A range is private to one sidecar and never on the wire. A workload has the same last 16 bits in every range.
+// A range is private to one sidecar and never appears on the wire. A workload has the same last 16 bits in every range.
 
 import Identity
 import Primitives
@@ -13,14 +13,14 @@ package struct MeshRange: Hashable, Sendable, CustomStringConvertible {
     package let first: UInt32
 
     package static let mask: UInt32 = 0xFFFE_0000
-    /// 198.18.0.0/15, set aside for benchmarks (RFC 2544): the only range of earlier releases.
+    /// 198.18.0.0/15, which is reserved for benchmarks (RFC 2544), and is the only range that earlier releases use.
     package static let original = MeshRange(containing: 0xC612_0000)
-    /// 10.198.0.0/15. All hosts try it first, so that programs can tell each other their addresses.
+    /// 10.198.0.0/15. All hosts try this range first, so that addresses that programs exchange are valid for both.
     package static let usual = MeshRange(containing: 0x0AC6_0000)
 
     package init(containing address: UInt32) { first = address & MeshRange.mask }
 
-    /// A /15 of 10.0.0.0/8 or 172.16.0.0/12, or 198.18.0.0/15.
+    /// Parses a range, which must be 198.18.0.0/15 or a /15 within 10.0.0.0/8 or 172.16.0.0/12.
     package init(parsing text: String) throws(ConfigurationError) {
         guard let network = try? IPNetwork(parsing: text), network.length == 15,
             let number = network.address.v4,
@@ -39,23 +39,24 @@ package struct MeshRange: Hashable, Sendable, CustomStringConvertible {
     package var description: String { "\(IPv4Address(number: first))/15" }
 
     package var gateway: IPv4Address { IPv4Address(number: first + 1) }
-    /// libslirp wants a name server of its own; nothing is ever sent there.
+    /// The address of the name server that libslirp requires. Nothing is ever sent there.
     package var unusedNameServer: IPv4Address { IPv4Address(number: first + 2) }
     package var nameService: Endpoint { Endpoint(IPAddress(v4: first + 53), 53) }
     package var state: Endpoint { Endpoint(IPAddress(v4: first + 63), MeshRange.statePort.port) }
-    /// libslirp writes it as the source of its frames: 52:55, then the gateway's address.
+    /// The gateway's MAC address, which libslirp uses as the source of its frames: 52:55 followed by the gateway's IP address.
     package var gatewayHardware: HardwareAddress {
         HardwareAddress(number: 0x5255_0000_0000 | UInt64(gateway.number))
     }
 
     package func contains(_ address: IPv4Address) -> Bool { address.number & MeshRange.mask == first }
 
-    /// Whether the workload dials peers by it: the lower half, without gateway and unused name server.
+    /// Returns whether a workload can dial a peer at this address: it is in the lower /16, and isn't the gateway or the unused
+    /// name server.
     package func isDialled(_ address: IPv4Address) -> Bool {
         address.number >> 16 == first >> 16 && address != gateway && address != unusedNameServer
     }
 
-    /// The address in this range with the same offset as `address` has in its own.
+    /// Returns the address in this range that has the same offset as `address` has in its own range.
     package func twin(of address: UInt32) -> UInt32 { first | address & ~MeshRange.mask }
 
     package func overlaps(_ network: IPNetwork) -> Bool {
@@ -63,9 +64,9 @@ package struct MeshRange: Hashable, Sendable, CustomStringConvertible {
         return network.contains(IPAddress(v4: first)) || contains(IPv4Address(number: number))
     }
 
-    /// The first private range that overlaps none of `taken`; the original one where there is none.
+    /// Returns the first private range that overlaps none of `taken`, or the original range if there is none.
     package static func free(of taken: [IPNetwork]) -> MeshRange {
-        // Far from the networks that routers, clouds and container engines give out first.
+        // Start far from the networks that routers, clouds and container engines allocate first.
         let steps: [UInt32] = Array(0..<128)
         let tens = steps.map { (step: UInt32) -> UInt32 in 0x0A00_0000 | ((99 &- step) % 128) << 17 }
         let others = steps.prefix(8).map { (step: UInt32) -> UInt32 in 0xAC1E_0000 - step << 17 }
@@ -76,16 +77,17 @@ package struct MeshRange: Hashable, Sendable, CustomStringConvertible {
     package static let statePort = ServicePort(6379, .tcp)
 }
 
-/// The ranges of one launch, as its launcher leaves them in the instance's directory.
+/// The address ranges of one launch, which its launcher writes to the instance's directory.
 package struct LaunchRanges: Hashable, Sendable {
     package var own: MeshRange
-    /// On `veth`, peers are reached by their addresses in this range, too: a peer that has it tells others such addresses.
+    /// A second range whose addresses also reach peers on `veth`, because a peer that uses that range may pass such addresses to
+    /// others.
     package var alias: MeshRange?
 
     package static let fileName = "ranges"
-    /// The range of workloads that have none yet, or `earlier`.
+    /// The environment variable that holds the range for workloads that have none yet, or the value `earlier`.
     package static let variable = "MESH_ADDRESSES"
-    /// The workload was made by a release that had the original range alone.
+    /// The value of `MESH_ADDRESSES` for a workload that was created by a release with only the original range.
     package static let earlier = "earlier"
 
     package init(_ own: MeshRange = .original, alias: MeshRange? = nil) {
@@ -93,14 +95,15 @@ package struct LaunchRanges: Hashable, Sendable {
         self.alias = alias
     }
 
-    /// Launchers of earlier releases leave no file, and have the original range.
+    /// Parses the ranges file. A nil `file` means the original range, because launchers of earlier releases write no file.
     package init(file: [UInt8]?) {
         let ranges = String(decoding: file ?? [], as: UTF8.self).split(whereSeparator: \.isWhitespace)
             .compactMap { try? MeshRange(parsing: String($0)) }
         self.init(ranges.first ?? .original, alias: ranges.dropFirst().first)
     }
 
-    /// Whether an address belongs to the mesh. The original range always does, since it has the stand-ins of outside clients.
+    /// Returns whether an address belongs to the mesh. The original range always does, because it holds the substitute addresses
+    /// of outside clients.
     package func contains(_ address: IPAddress) -> Bool {
         guard let number = address.v4 else { return false }
         let range: MeshRange = MeshRange(containing: number)

@@ -1,4 +1,4 @@
-// The name service's questions to the core, and their answers.
+// The DNS queries that the name service passes to the sidecar's core logic, and their answers.
 
 import Identity
 import Primitives
@@ -6,11 +6,11 @@ import Primitives
 package struct NameQuestion: Hashable, Sendable {
     package enum Kind: Hashable, Sendable { case a, aaaa, ptr, other }
     package var kind: Kind
-    /// Lower case, without the last dot: `web.mesh`, `4.3.18.198.in-addr.arpa`.
+    /// The queried name, in lower case and without the trailing dot: `web.mesh`, `4.3.18.198.in-addr.arpa`.
     package var name: String
-    /// As asked, by its number.
+    /// The numeric DNS query type.
     package var type: UInt16
-    /// The program wants an address of either family, and has asked for the IPv4 one too.
+    /// Whether this AAAA query accompanies an A query for the same name, so that the program accepts either address family.
     package var isPaired: Bool
 
     package init(kind: Kind, name: String, type: UInt16 = 0, isPaired: Bool = false) {
@@ -20,8 +20,8 @@ package struct NameQuestion: Hashable, Sendable {
         self.isPaired = isPaired
     }
 
-    /// Whether a name can have records of this type. 128 to 255 ask for something else (RFC 6895 §3.1), such
-    /// as a whole zone, and 41 is a message's own.
+    /// Whether the type denotes ordinary records. Types 128 to 255 are meta-queries such as zone transfers (RFC 6895 §3.1), and
+    /// 41 is the OPT pseudo-record.
     package var isOfRecords: Bool { type > 0 && type != 41 && !(128...255).contains(type) }
 }
 
@@ -43,13 +43,13 @@ package enum NameAnswer: Hashable, Sendable {
     case pointer(String)
     /// The hosts and ports of a service.
     case services([ServiceTarget])
-    /// The name exists, but not with an address of this kind: NOERROR without records.
+    /// The name exists, but has no address of the queried type: NOERROR without records.
     case noData
     case nameError
     case serverFailure
-    /// Records of a name that `egress` lists: ask the host's name servers, and pass their answer on.
+    /// Forward the query to the host's name servers and relay their answer. Used for names that `egress` lists.
     case relay(String, type: UInt16)
-    /// The host's answer for the reverse name of an outside address, if the host's kernel finds the address in one of `scopes`.
-    /// Otherwise the name doesn't exist, and no name server is asked.
+    /// Forward the reverse lookup of an outside address to the host, if the host's kernel places the address in one of `scopes`.
+    /// Otherwise answer that the name doesn't exist, without asking any name server.
     case reverse(IPAddress, name: String, type: UInt16, scopes: Set<AddressScope>)
 }

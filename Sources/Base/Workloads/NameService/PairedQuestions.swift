@@ -1,8 +1,8 @@
-// Questions for a name's IPv6 address that come together with one for its IPv4 address.
+// Detects AAAA queries that accompany an A query for the same name.
 //
-// A callee is one server, by whichever of its two addresses it is called. A program that got both would take it for two: it would
-// count failures of each, and meet an FTP server by a family that this one doesn't speak. So a program that asks for both gets
-// one. Resolvers ask for both from one socket, IPv4 first.
+// A callee is one server, whichever of its two addresses is used. A program that got both would treat it as two: it would count
+// failures for each, and might reach an FTP server over a family that the server doesn't support. So a program that asks for both
+// gets only one. Resolvers send both queries from one socket, with the A query first.
 
 import Identity
 import Primitives
@@ -13,12 +13,12 @@ package struct PairedQuestions: Sendable {
         var name: String
     }
 
-    /// Questions for IPv4 addresses, the newest last.
+    /// The recent A queries, newest last.
     private var asked: [Asked] = []
 
     package init() {}
 
-    /// Notes a question, and says whether it is the second of two.
+    /// Records a query, and returns whether it is an AAAA query that follows an A query for the same name from the same source.
     package mutating func isPaired(_ kind: NameQuestion.Kind, _ name: String, from source: Endpoint) -> Bool {
         let question = Asked(source: source, name: name)
         switch kind {
@@ -37,6 +37,6 @@ package struct PairedQuestions: Sendable {
 }
 
 extension Limits {
-    /// Questions for IPv4 addresses that are remembered, to know what comes with them.
+    /// The number of A queries that are remembered, to recognize the AAAA queries that accompany them.
     package static let pairedQuestionsMaximum = 64
 }

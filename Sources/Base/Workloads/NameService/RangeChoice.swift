@@ -1,4 +1,4 @@
-// Decides which range of addresses a launch has. A workload keeps its range, since people write addresses into files such as
+// Chooses a launch's address range. A workload keeps its range across launches, because people write addresses into files such as
 // pg_hba.conf.
 
 import Identity
@@ -8,9 +8,9 @@ package struct RangeChoice {
     @Boxed package var configuration: WorkloadConfiguration
     /// The range of the workload's last launch on this host.
     package var kept: MeshRange?
-    /// Whether the workload ran under a release that had the original range alone.
+    /// Whether the workload has run under a release that supported only the original range.
     package var isEarlier = false
-    /// The range that the environment names for workloads that have none.
+    /// The range that the environment specifies for workloads that have none yet.
     package var preset: MeshRange?
     /// The networks that the host has addresses in, or routes to.
     package var hostNetworks: [IPNetwork] = []
@@ -27,7 +27,7 @@ package struct RangeChoice {
         return LaunchRanges(own, alias: own == preset || taken.contains(where: other.overlaps) ? nil : other)
     }
 
-    /// Whether `egress` names a place inside the range, which the workload couldn't reach then.
+    /// Returns whether `egress` lists a destination inside the range, which the range would make unreachable.
     private func hidesEgress(_ range: MeshRange) -> Bool {
         guard range != .original else { return false }
         let hasLAN = configuration.egress.contains { $0.destination == .addresses(.lan) }
@@ -39,7 +39,7 @@ package struct RangeChoice {
         configuration.egress.compactMap { line in
             switch line.destination {
             case .host(let host): IPAddress(literal: host).map { IPNetwork($0, 32) }
-            // A line for all addresses says nothing about which are in use.
+            // Ignore networks wider than /8, because they say nothing about which addresses are in use.
             case .addresses(.network(let network)): network.length >= 8 ? network : nil
             case .addresses: nil
             }

@@ -1,9 +1,11 @@
-// The domains in which a resolver looks for short names.
+// The DNS search domains that a resolver appends to short names.
 
 package enum SearchDomains {
+    /// Returns the search domains.
+    ///
     /// - Parameters:
-    ///   - file: a resolv.conf; of its `search` and `domain` lines the last one counts.
-    ///   - host: this host's name, whose domain is searched where there is no such line.
+    ///   - file: the contents of a resolv.conf, whose last `search` or `domain` line applies.
+    ///   - host: this host's name, whose domain is used if there is no such line.
     package static func read(_ file: [UInt8], host: [UInt8]) -> [String] {
         let lines = file.split(separator: UInt8(ascii: "\n")).map(words)
         let own = words(host.drop { $0 != UInt8(ascii: ".") }.dropFirst()).prefix(1)

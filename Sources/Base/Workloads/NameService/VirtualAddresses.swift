@@ -1,41 +1,41 @@
-// Virtual addresses: how one sidecar's workload sees its peers.
+// The table of virtual addresses by which one sidecar's workload sees its peers.
 //
 // Theory of operation
 //
-//   An identity gets the first workload's address of the range (`MeshRange`) plus a keyed hash modulo 65,024, and
-//   the next free address where that one is taken: nearly always the same one in every sidecar and every run, though
-//   nothing depends on it. Its local half is the same offset in the range's upper /16, the source of deliveries
-//   to services that listen on 127.0.0.1 only. Within a run no address goes to a second identity; the
-//   table is kept on disk, so that a replaced sidecar goes on with it.
+//   An identity's address is the range's first workload address (`MeshRange`) plus a keyed hash modulo 65,024, or the next free
+//   address if that one is taken. So it is nearly always the same in every sidecar and every run, though nothing depends on that.
+//   Its local half is the address with the same offset in the range's upper /16, which is the source of deliveries to services
+//   that listen only on 127.0.0.1. Within a run, no address is reassigned to a second identity; the table is stored on disk, so
+//   that a replacement sidecar continues with it.
 //
-//   The instances of one version (`web.v--2.mesh`) have an address of their own, found in the same way.
-//   So have other instances of one's own workload, since the own address never leaves the program's network.
+//   The instances of one version (`web.v--2.mesh`) have their own address, assigned in the same way. So do the other instances of
+//   the sidecar's own workload, because traffic to its own address never leaves the program's network.
 //
-//   A single instance's address is the hash of its tag, and is never probed for. Its sidecar states the tag again to a replaced
-//   sidecar, so these rows aren't kept on disk.
+//   A single instance's address is the hash of its tag, without probing for a free address. Its sidecar sends the tag again to a
+//   replacement sidecar, so these entries aren't stored on disk.
 //
-//   On the veth datapath each also has an IPv6 address: 40 bits of the domain's id make a unique local
-//   /48 (RFC 4193), the same 16 bits of offset end it, and the upper /49 is the local half.
+//   On the veth datapath each entry also has an IPv6 address: 40 bits of the domain's id form a unique local /48 (RFC 4193), the
+//   address ends with the same 16-bit offset, and the upper /49 is the local half.
 
 import Identity
 import Primitives
 
 package struct VirtualAddresses: Sendable {
-    /// x.y.1.0 to x.y.254.255
+    /// The number of assignable addresses: x.y.1.0 to x.y.254.255.
     package static let count: UInt32 = 65_024
     private static let firstOffset: UInt32 = 0x0100
-    /// From the lower /16 to the upper one.
+    /// The offset from an address in the range's lower /16 to its counterpart in the upper /16.
     static let localOffset: UInt32 = 0x0001_0000
 
-    /// The row of other instances of one's own workload.
+    /// The placeholder name of the table entry for the other instances of this sidecar's own workload.
     private static let siblings = try! WorkloadName(namespace: "mesh", name: "own-instances")
 
     package let domain: TrustDomainID
     package private(set) var range = MeshRange.original
-    /// Addresses of this range stand for their twins in `range`.
+    /// A second range, whose addresses are treated like those with the same offset in `range`.
     package var alias: MeshRange?
     private var first: UInt32 { range.first + VirtualAddresses.firstOffset }
-    /// Nil in a table that was read from the disk, until its sidecar takes it over.
+    /// This sidecar's workload. Nil in a table that was read from disk, until the sidecar sets it.
     package var own: WorkloadName?
     private var addressOf: [WorkloadName: UInt32] = [:]
     private var workloadAt: [UInt32: WorkloadName] = [:]
@@ -43,9 +43,9 @@ package struct VirtualAddresses: Sendable {
     private var versionAt: [UInt32: VersionPrefix] = [:]
 
     private var instanceAt: [UInt32: (workload: WorkloadName, tag: InstanceTag)] = [:]
-    /// In the order in which they were first seen.
+    /// The address of each workload's instances, and the order in which they were first seen.
     private var instancesOf: [WorkloadName: [InstanceTag: (address: UInt32, order: Int)]] = [:]
-    /// The most rows for one workload's instances, so that no peer fills the table.
+    /// The maximum number of entries for one workload's instances, so that no peer can fill the table.
     private static let instancesMaximum = 2_048
 
     private struct VersionName: Hashable {
@@ -53,7 +53,7 @@ package struct VirtualAddresses: Sendable {
         var version: VersionPrefix
     }
 
-    /// A table that holds one's own address only.
+    /// Creates a table that holds only the address of the sidecar's own workload.
     package init(domain: TrustDomainID, own: WorkloadName, range: MeshRange = .original) {
         self.domain = domain
         self.range = range
@@ -61,7 +61,8 @@ package struct VirtualAddresses: Sendable {
         _ = assign(own)
     }
 
-    /// Where the table would put `workload` if nothing else were in it: one's own address.
+    /// Returns the address that `workload` or its instance gets if there is no collision. A sidecar's own workload always gets
+    /// this address.
     package static func preferred(
         _ workload: WorkloadName, instance: InstanceTag? = nil, domain: TrustDomainID,
         in range: MeshRange = .original
@@ -72,7 +73,7 @@ package struct VirtualAddresses: Sendable {
         return range.first + firstOffset + UInt32(number % UInt64(count))
     }
 
-    /// The address of `workload`, given now where it had none. Nil when every address is taken.
+    /// Returns the address of `workload`, assigning one if it has none. Returns nil if every address is taken.
     package mutating func assign(_ workload: WorkloadName) -> (address: UInt32, isNew: Bool)? {
         if let address = addressOf[workload] { return (address, false) }
         guard let address = free(from: VirtualAddresses.preferred(workload, domain: domain, in: range)) else {
@@ -83,12 +84,12 @@ package struct VirtualAddresses: Sendable {
         return (address, true)
     }
 
-    /// Assigns an address to the other end of a flow, which is never at one's own address.
+    /// Assigns an address to a flow's peer. A peer of the same workload gets a separate address, never this workload's own.
     package mutating func assign(peer: WorkloadName) -> (address: UInt32, isNew: Bool)? {
         assign(peer == own ? VirtualAddresses.siblings : peer)
     }
 
-    /// The address of those instances of `workload` that have this version.
+    /// Returns the address for the instances of `workload` that have this version, assigning one if needed.
     package mutating func assign(
         _ workload: WorkloadName, version: VersionPrefix
     ) -> (address: UInt32, isNew: Bool)? {
@@ -101,7 +102,8 @@ package struct VirtualAddresses: Sendable {
         return (address, true)
     }
 
-    /// The address of one instance; nil where another row has that.
+    /// Returns the address of one instance, assigning it if needed. Returns nil if another entry has that address, or the
+    /// workload has too many entries.
     package mutating func assign(_ workload: WorkloadName, instance tag: InstanceTag) -> UInt32? {
         if let known = instancesOf[workload]?[tag] { return known.address }
         let address: UInt32 = VirtualAddresses.preferred(workload, instance: tag, domain: domain, in: range)
@@ -113,7 +115,7 @@ package struct VirtualAddresses: Sendable {
         return address
     }
 
-    /// The tag with this label that was seen last for the first time.
+    /// Returns the most recently added tag with this label.
     package func tag(of workload: WorkloadName, label: String) -> InstanceTag? {
         instancesOf[workload]?.filter { $0.key.label == label }.max { $0.value.order < $1.value.order }?.key
     }
@@ -148,12 +150,12 @@ package struct VirtualAddresses: Sendable {
 
     package func address(of workload: WorkloadName) -> UInt32? { addressOf[workload] }
 
-    /// Nil for the address of all of a workload's instances.
+    /// Returns the version that an address selects, or nil if it isn't a version's address.
     package func version(at address: UInt32) -> VersionPrefix? {
         versionAt[address] ?? versionAt[address &- VirtualAddresses.localOffset]
     }
 
-    /// The workload that has `address` as its address or local half.
+    /// Returns the workload that has `address` as its address, in either the lower or the upper /16.
     package func workload(at address: UInt32) -> WorkloadName? {
         let found = workloadAt[address] ?? workloadAt[address &- VirtualAddresses.localOffset]
         return found == VirtualAddresses.siblings ? own ?? found : found ?? instanceRow(at: address)?.workload
@@ -164,13 +166,14 @@ package struct VirtualAddresses: Sendable {
 
     // MARK: IPv6
 
-    /// The IPv6 twin of an address of either half.
+    /// Returns the IPv6 counterpart of a virtual IPv4 address from either half of the range.
     package static func v6(of address: UInt32, domain: TrustDomainID) -> IPAddress {
         let half: UInt64 = address & networkBit == 0 ? 0 : localBit
         return IPAddress(high: prefix(of: domain) | half, low: UInt64(address & 0xFFFF))
     }
 
-    /// The IPv4 twin of an IPv6 address of this domain; an IPv4 address as it is, unless it is of the alias.
+    /// Returns the IPv4 counterpart of one of this domain's IPv6 addresses. An IPv4 address is returned unchanged, except that
+    /// one in the alias range is mapped to `range`.
     package func v4(of address: IPAddress) -> UInt32? {
         if let number = address.v4 {
             return MeshRange(containing: number) == alias ? range.twin(of: number) : number
@@ -181,17 +184,17 @@ package struct VirtualAddresses: Sendable {
         return range.first | half | UInt32(address.low)
     }
 
-    /// The domain's /48, as the high half of an address.
+    /// Returns the domain's /48 prefix, as the upper 64 bits of an IPv6 address.
     private static func prefix(of domain: TrustDomainID) -> UInt64 {
         domain.bytes.prefix(5).reduce(UInt64(0xFD)) { $0 << 8 | UInt64($1) } << 16
     }
 
-    /// The bit that tells the upper /49 from the lower one.
+    /// The bit that distinguishes the upper /49 of the IPv6 prefix from the lower one.
     private static let localBit: UInt64 = 0x8000
-    /// The bit that tells the upper /16 from the lower one.
+    /// The bit that distinguishes the upper /16 of the IPv4 range from the lower one.
     private static let networkBit: UInt32 = 0x0001_0000
 
-    // MARK: On disk
+    // MARK: Persistence
 
     package func encoded() -> [UInt8] {
         func rows(areVersions: Bool) -> [CBOR] {
@@ -208,7 +211,7 @@ package struct VirtualAddresses: Sendable {
         ).encoded()
     }
 
-    /// The table that an earlier incarnation of this sidecar wrote.
+    /// Decodes the table that this instance's previous sidecar saved.
     package init(canonical bytes: [UInt8]) throws(CBORError) {
         let fields = try CBORFields(array: CBOR(canonical: bytes), of: "addresses", atMost: 3)
         domain = try fields.bytes(0, as: TrustDomainID.init)

@@ -1,10 +1,10 @@
-// The resolver of a workload: its sidecar, by an address that no host has outside.
+// A workload's DNS resolver configuration, which points to its sidecar at an address that exists only inside the workload.
 
 import Identity
 import Primitives
 
 package enum WorkloadResolver {
-    /// The options of a workload's resolv.conf, which also tell it from a host's.
+    /// The options line of a workload's resolv.conf, which also distinguishes that file from a host's.
     package static let options = "options timeout:2 attempts:5 ndots:0"
 
     package static let port: UInt16 = 53
@@ -15,12 +15,12 @@ package enum WorkloadResolver {
             guard let range = server.v4.map({ MeshRange(containing: $0) }),
                 range.nameService.address == server
             else { return false }
-            // A host's own name server may have such an address in a private range.
+            // In a private range, also require the options line, because a host's real name server may have the same address.
             return range == .original || lines(of: file).contains { $0.joined(separator: " ") == options }
         }
     }
 
-    /// The name servers of a resolv.conf, each once.
+    /// Returns the name servers of a resolv.conf, without duplicates.
     package static func servers(in file: [UInt8]) -> [IPAddress] {
         var found: [IPAddress] = []
         for words in lines(of: file) where words.count > 1 && words[0] == "nameserver" {

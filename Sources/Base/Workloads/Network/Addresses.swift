@@ -1,4 +1,4 @@
-// Addresses as frames carry them: numbers, so that the path of every frame allocates nothing.
+// Addresses in network frames, stored as integers so that per-frame processing allocates nothing.
 
 import Identity
 import Primitives
@@ -7,7 +7,7 @@ import Primitives
 package struct HardwareAddress: Hashable, Sendable, CustomStringConvertible {
     package let number: UInt64
 
-    /// The lower 48 bits of `number` count.
+    /// Creates an address from the lower 48 bits of `number`.
     package init(number: UInt64) { self.number = number & 0xFFFF_FFFF_FFFF }
 
     package init?(_ bytes: [UInt8]) {
@@ -37,7 +37,7 @@ package struct IPv4Address: Hashable, Sendable, CustomStringConvertible {
         number = UInt32(first) << 24 | UInt32(second) << 16 | UInt32(third) << 8 | UInt32(fourth)
     }
 
-    /// The dotted form of four decimal numbers, or nil.
+    /// Parses the dotted-decimal form. Returns nil for anything else.
     package init?(_ text: String) {
         guard NetworkLiteral.isIPv4(text) else { return nil }
         number = text.split(separator: ".").reduce(0) { $0 << 8 | UInt32(UInt8($1) ?? 0) }
@@ -67,14 +67,14 @@ extension Endpoint {
 }
 
 extension IPv4Endpoint {
-    /// Nil for IPv6.
+    /// Returns nil for an IPv6 endpoint.
     package init?(_ endpoint: Endpoint) {
         guard let number = endpoint.address.v4 else { return nil }
         self.init(IPv4Address(number: number), endpoint.port)
     }
 }
 
-/// Source and destination of a flow, the workload's end first where nothing else is said.
+/// The source and destination of a flow. Unless stated otherwise, the source is the workload's end.
 package struct FourTuple: Hashable, Sendable, CustomStringConvertible {
     package var source: IPv4Endpoint
     package var destination: IPv4Endpoint
@@ -90,7 +90,7 @@ package struct FourTuple: Hashable, Sendable, CustomStringConvertible {
 }
 
 extension IPAddress {
-    /// A dotted IPv4 address; nil for anything else.
+    /// Parses a dotted-decimal IPv4 address. Returns nil for anything else.
     package init?(parsing text: String) {
         let parts = text.split(separator: ".", omittingEmptySubsequences: false)
         guard parts.count == 4 else { return nil }

@@ -8,9 +8,9 @@ package struct AssociationEviction: Sendable {
 
     package init() {}
 
-    /// Returns up to an eighth of the associations, those that have been idle longest.
+    /// Returns about an eighth of the associations at most, choosing those that have been idle longest.
     ///
-    /// - Parameter all: each association with its last use. After a vain attempt, it isn't evaluated for a moment.
+    /// - Parameter all: each association with its last use. After an attempt that finds too few, it isn't evaluated for a short time.
     package mutating func choose<Key>(
         among all: @autoclosure () -> [(Key, MonotonicTime)], at now: MonotonicTime
     ) -> [Key] {

@@ -1,6 +1,6 @@
-// Reading and writing network byte order. Every read names an offset that its caller has checked against
-// the span's length; the span traps on any other, so a wrong check can't read beyond a frame.
-// The functions are inlinable because SidecarLogic calls them for each frame.
+// Reads and writes integers in network byte order. Callers check each offset against the span's length, and the span traps on an
+// invalid one, so a wrong check can't read beyond a frame. The functions are inlinable because SidecarLogic calls them for each
+// frame.
 
 extension RawSpan {
     @inlinable package func uint8(_ offset: Int) -> UInt8 {

@@ -1,4 +1,4 @@
-// Tells from a host's routes whether egress, which uses only IPv4, can leave a host that relies on IPv6.
+// Determines from a host's routes whether egress, which uses only IPv4, can leave a host that relies on IPv6.
 
 import Identity
 import Primitives
@@ -13,7 +13,7 @@ package struct HostRoutes: Sendable {
     ///   - ipv6Addresses: the content of /proc/net/if_inet6.
     package init(routes: String, ipv6Addresses: String) {
         networks = HostRoutes.rows(routes).compactMap { (row: [Substring]) -> IPNetwork? in
-            // Routes that reject their packets have the flag 0x200.
+            // Skip routes that reject their packets (flag 0x200).
             guard row.count > 7, let address = UInt32(row[1], radix: 16),
                 let mask = UInt32(row[7], radix: 16),
                 let flags = UInt32(row[3], radix: 16), flags & 0x200 == 0
@@ -27,9 +27,9 @@ package struct HostRoutes: Sendable {
         table.split(separator: "\n").map { $0.split(whereSeparator: \.isWhitespace) }
     }
 
-    /// Nil unless the host has IPv6, and lacks the IPv4 route that a line of `egress` needs.
+    /// Returns a warning if the host has IPv6, but lacks the IPv4 route that an `egress` entry needs.
     package func warning(for egress: [WorkloadConfiguration.Egress]) -> ConfigurationError? {
-        // A VPN replaces the default route by its two halves.
+        // Treat a /1 route as a default route, because VPNs replace the default route with its two halves.
         guard hasGlobalIPv6, !networks.contains(where: { $0.length <= 1 }) else { return nil }
         let closed: [String] = egress.filter { $0.futility == nil && !hasRoute(to: $0.destination) }.map(
             \.spelling)

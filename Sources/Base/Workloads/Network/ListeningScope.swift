@@ -1,24 +1,26 @@
 import Identity
 import Primitives
 
-/// Where a program listens: whether a connection to its own address, or to loopback, reaches it.
+/// The address on which a program listens, which determines whether a connection to its mesh address or to loopback reaches it.
 package struct ListeningScope: Hashable, Sendable {
     private let address: IPAddress
     private let takesIPv4: Bool
 
-    /// - Parameter isIPv6Only: of a socket of IPv6.
+    /// - Parameter isIPv6Only: whether an IPv6 socket has IPV6_V6ONLY set.
     package init(_ address: IPAddress, isIPv6Only: Bool = false) {
         self.address = address
         takesIPv4 = address.isIPv4 || !isIPv6Only
     }
 
+    /// Returns whether connections from the mesh can reach the listener.
+    ///
     /// - Parameters:
-    ///   - own: the workload's address in the mesh.
-    ///   - twin: the same of IPv6; nil where nobody comes by IPv6.
+    ///   - own: the workload's IPv4 address in the mesh.
+    ///   - twin: its IPv6 address; nil if no connections arrive over IPv6.
     package func isReached(own: IPAddress?, twin: IPAddress?) -> Bool {
         if let number = address.v4 { return number == 0 || number == 0x7F00_0001 || address == own }
         if address.high == 0, address.low == 0 { return takesIPv4 || twin != nil }
-        // ::ffff:0:0/96 are IPv4's addresses, to a socket of IPv6.
+        // Treat an IPv4-mapped address (::ffff:0:0/96) as its IPv4 address.
         if address.high == 0, address.low >> 32 == 0xFFFF {
             let mapped = IPAddress(v4: UInt32(truncatingIfNeeded: address.low))
             return ListeningScope(mapped).isReached(own: own, twin: nil)

@@ -1,4 +1,4 @@
-// A connection of the workload that found no listener, read from the kernel's own answer to it.
+// A workload's connection attempt that found no listener, parsed from the kernel's rejection of it.
 
 import Identity
 import Primitives
@@ -14,8 +14,8 @@ package struct RefusedDial: Hashable, Sendable {
         self.flowProtocol = flowProtocol
     }
 
-    /// Reads an IPv4 packet that came back to the workload: a TCP reset that answers a first segment, or
-    /// ICMP *port unreachable*. Nil for every other.
+    /// Parses an IPv4 packet that was sent back to the workload: a TCP reset in reply to a SYN, or ICMP *port unreachable*.
+    /// Returns nil for any other packet.
     package init?(packet bytes: [UInt8]) {
         guard bytes.count >= 20, bytes[0] >> 4 == 4 else { return nil }
         func number(_ offset: Int) -> UInt16 { UInt16(bytes[offset]) << 8 | UInt16(bytes[offset + 1]) }
@@ -31,7 +31,7 @@ package struct RefusedDial: Hashable, Sendable {
                 source: Endpoint(address(16), number(header + 2)),
                 destination: Endpoint(address(12), number(header)), .tcp)
         case RefusedDial.icmp:
-            // The refused datagram's own headers follow 8 bytes of ICMP.
+            // The refused datagram's headers follow the 8-byte ICMP header.
             let inner = header + 8
             guard bytes.count >= inner + 20, bytes[header] == 3, bytes[header + 1] == 3,
                 bytes[inner + 9] == RefusedDial.udp
@@ -45,8 +45,8 @@ package struct RefusedDial: Hashable, Sendable {
         }
     }
 
-    /// Reads a packet that the workload sent, of either family: the first segment of a connection, or a datagram. Nil where
-    /// other headers stand in front, or it is neither.
+    /// Parses an IPv4 or IPv6 packet that the workload sent: the first segment of a TCP connection, or a UDP datagram. Returns
+    /// nil for other protocols, or if extension headers come first.
     package init?(sent bytes: [UInt8]) {
         guard let packet = SentPacket(bytes), let flowProtocol = FlowProtocol(rawValue: packet.protocol)
         else {
@@ -64,12 +64,12 @@ package struct RefusedDial: Hashable, Sendable {
     private static let udp: UInt8 = 17
 }
 
-/// The IP header of a packet that the workload sent, of either family.
+/// The IP header of an IPv4 or IPv6 packet that the workload sent.
 package struct SentPacket {
     package let source: IPAddress
     package let destination: IPAddress
     let `protocol`: UInt8
-    /// Where the next header begins; four bytes of it are there.
+    /// The offset of the header that follows the IP header. At least four bytes of it are present.
     let payload: Int
 
     package init?(_ bytes: [UInt8]) {
@@ -90,6 +90,6 @@ package struct SentPacket {
 }
 
 extension IPAddress {
-    /// Whether it is a multicast group, or the address for broadcasts.
+    /// Whether this is a multicast address or the broadcast address.
     package var isForMany: Bool { v4.map { $0 >> 28 == 14 || $0 == .max } ?? (high >> 56 == 0xFF) }
 }

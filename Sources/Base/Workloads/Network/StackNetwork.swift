@@ -1,16 +1,17 @@
-// The virtual network that the user-space stack stands for, and the addresses beyond it.
+// The virtual network that the user-space stack emulates, and the classification of addresses outside it.
 
 package enum StackNetwork {
-    /// Above 21,885 libslirp, which doesn't scale its window, stops sending window updates.
+    /// The MTU. Above 21,885 bytes, libslirp, which has no window scaling, stops sending window updates.
     package static let transmissionUnit = 16_384
 }
 
-/// How far out of this host an address leads. Egress to `never` is refused whatever the allow-list says;
-/// to `inward` unless the configuration lists the address itself.
+/// The class of an egress destination address. Egress to `never` is refused regardless of the allowlist, and egress to `inward`
+/// is refused unless the configuration lists the address itself.
 package enum AddressReach: Hashable, Sendable {
-    /// 0/8, 127/8, multicast, reserved and broadcast: in libslirp's hands these are the host's own.
+    /// 0/8, 127/8, 198.18/15, multicast, reserved and broadcast addresses, which through libslirp could reach the host itself or
+    /// belong to the mesh.
     case never
-    /// Private, shared and link-local ranges; the cloud's metadata service is one of the last.
+    /// Private, shared and link-local ranges. Cloud metadata services are link-local.
     case inward
     case outward
 
@@ -28,10 +29,11 @@ package enum AddressReach: Hashable, Sendable {
 }
 
 extension IPv4Address {
-    /// Link-local, or where a cloud tells a machine of itself, its keys included.
+    /// Whether the address is link-local or a cloud metadata service, which reveals information about the machine, including its
+    /// credentials.
     package var isForHostAlone: Bool {
         switch number {
-        // 169.254/16; then Azure's, Alibaba's and Oracle's, which lie elsewhere.
+        // 169.254/16, and the metadata addresses of Azure, Alibaba and Oracle, which are outside that range.
         case 0xA9FE_0000...0xA9FE_FFFF, 0xA83F_8110, 0x6464_64C8, 0xC000_00C0: true
         default: false
         }

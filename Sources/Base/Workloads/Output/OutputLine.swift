@@ -1,6 +1,6 @@
-// A line of a workload's log, as Kubernetes' runtimes write theirs: `TIME STREAM TAG TEXT`, where the tag is F for
-// a text that ends its line, and P for one that goes on in the next entry of its stream. So any bytes are kept as
-// they are, and a line may be as long as it likes.
+// An entry of a workload's log, in the format of Kubernetes' container runtimes: `TIME STREAM TAG TEXT`. The tag is F if the text
+// ends its line, and P if the line continues in the stream's next entry. So arbitrary bytes are preserved, and lines may have any
+// length.
 
 import Identity
 import Primitives
@@ -12,13 +12,13 @@ package struct OutputLine: Equatable, Sendable {
         case mesh
     }
 
-    /// `2026-03-01T12:34:56.789Z`
+    /// The entry's timestamp, such as `2026-03-01T12:34:56.789Z`.
     package let time: ArraySlice<UInt8>
     package let stream: Stream
     package let isWhole: Bool
     package let text: ArraySlice<UInt8>
 
-    /// - Parameter entry: without the newline that ends it. Nil for what isn't one.
+    /// Parses a log entry, given without its trailing newline. Returns nil if it is malformed.
     package init?(_ entry: ArraySlice<UInt8>) {
         let space = UInt8(ascii: " ")
         let timeEnd = entry.startIndex + OutputLine.timeBytes
@@ -46,25 +46,26 @@ package struct OutputLine: Equatable, Sendable {
     /// The size limit for one entry's text; a longer line has several entries.
     package static let textBytesMaximum = 16 << 10
 
-    /// The prefix of each entry that is written at `time`.
+    /// Returns the `TIME STREAM TAG ` prefix of an entry that is written at `time`.
     package static func head(_ time: WallTime, _ stream: Stream, isWhole: Bool) -> [UInt8] {
         Array("\(time.rfc3339) \(stream.rawValue) \(isWhole ? "F" : "P") ".utf8)
     }
 }
 
 extension MeshPaths {
-    /// The logs of a workload: a directory for each instance that runs beside others, `0`, `1`, …, which its successors continue.
+    /// Returns a workload's log directory. It has one subdirectory per concurrent instance (`0`, `1`, …), which that instance's
+    /// successors continue to use.
     package func outputDirectory(_ workload: WorkloadName) -> String {
         "\(state)/logs/\(workload.namespace)/\(workload.name)"
     }
 
-    /// In a workload with several programs, each has its own directories: `0.worker`.
+    /// Returns the name of an instance's log directory. If the workload has several programs, each has its own, such as `0.worker`.
     package static func outputDirectoryName(_ number: Int, program: String?) -> String {
         "\(number)" + (program.map { ".\($0)" } ?? "")
     }
 
     /// The current file in a log directory; older ones are `output.log.1` and so on.
     package static let outputName = "output.log"
-    /// Locked by the launcher that writes, for fcntl(2).
+    /// The name of the file that the writing launcher locks with fcntl(2).
     package static let outputLockName = "lock"
 }

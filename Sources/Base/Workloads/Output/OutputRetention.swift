@@ -1,4 +1,4 @@
-// `log: 10mb`: how much output is kept of a program without a terminal.
+// How much output is retained for a program without a terminal, as in `log: 10mb`.
 
 import Primitives
 
@@ -13,7 +13,7 @@ package struct OutputRetention: Hashable, Sendable, CustomStringConvertible {
         self.files = files
     }
 
-    /// As the configuration has it.
+    /// The setting as written in a configuration.
     package var description: String {
         let units = [(30, "GiB"), (20, "MiB"), (10, "KiB")] as [(UInt64, String)]
         let unit = units.first { bytes % (1 << $0.0) == 0 }
@@ -23,7 +23,7 @@ package struct OutputRetention: Hashable, Sendable, CustomStringConvertible {
 }
 
 extension ConfigurationGrammar {
-    /// `10mb`, `10mb,keep=3`, `file` for the usual size, or `none`.
+    /// Parses `10mb`, `10mb,keep=3`, `file` for the default size, or `none`, for which it returns nil.
     package static func outputKeeping(_ text: String) throws(ConfigurationError) -> OutputRetention? {
         let fix = "write 10mb, 10mb,keep=3, file or none"
         let parts = text.lowercased().split(separator: ",", omittingEmptySubsequences: false).map(String.init)

@@ -1,18 +1,18 @@
-// The one table of owners for the hosts' ports and the sites' addresses.
+// A workload's claim to a host port or a site's address. Claims decide which workload owns each of them.
 //
-// Each order says since when its workload has asked for each of them, and every host gives it to the older claim. A claim stands in
-// the order as a hash, which also the hosts can look up that may not read the rest. Orders of earlier releases have no times, and
-// count as the oldest.
+// Each deployment order records since when its workload has claimed each port and address, and every host gives it to the older
+// claim. The order stores a claim as a hash, so that hosts that may not read the rest of the order can still look it up. Orders
+// of earlier releases have no times, and count as the oldest.
 
 import Identity
 import Primitives
 
 package enum Claim: Hashable, Sendable {
-    /// A gateway's port. It is one workload's alone.
+    /// A port published by the gateway, which belongs to a single workload.
     case published(ServicePort)
-    /// A port of Caddy's, which all sites share.
+    /// A port of the Caddy web server, which all sites share.
     case sitePort(ServicePort)
-    /// The path is in lower case, since Caddy ignores its case.
+    /// A site's name and path. The path is in lower case, because Caddy ignores its case.
     case address(name: String, path: String, isExact: Bool)
 
     package var key: UInt64 {
@@ -30,7 +30,7 @@ package enum Claim: Hashable, Sendable {
 }
 
 extension Site {
-    /// The ports of the hosts at which it is served, the main one first.
+    /// The host ports at which the site is served, with the main port first.
     package var ports: [ServicePort] {
         let secure: [ServicePort] = [ServicePort(httpsPort, .tcp), ServicePort(httpsPort, .udp)]
         return (authority == "none" ? [] : secure) + [ServicePort(httpPort, .tcp)]
@@ -42,10 +42,10 @@ extension Site {
 }
 
 extension PlacementSettings {
-    /// In milliseconds since 1970; 0 in an order of an earlier release.
+    /// Returns when the claim was first made, in milliseconds since 1970; 0 in a deployment order of an earlier release.
     package func time(of claim: Claim) -> UInt64 { claims[claim.key] ?? 0 }
 
-    /// Since when its sites have this port; nil where they don't.
+    /// Returns the time since which the workload's sites have claimed this port, or nil if they don't use it.
     package func siteTime(at port: ServicePort) -> UInt64? {
         claims[Claim.sitePort(port).key]
             ?? (sites.contains { !$0.isClosed && $0.ports.contains(port) } ? 0 : nil)
@@ -61,9 +61,10 @@ extension WorkloadSpec {
                 })
     }
 
-    /// Keeps the times of the former spec's claims, and gives new ones this time.
+    /// Sets the times of this spec's claims: existing claims keep their times from the former spec, and new ones get `time`.
     ///
-    /// - Parameter wasStopped: others were free to take its ports meanwhile.
+    /// - Parameter wasStopped: whether the workload was stopped. Its port claims then count as new, because other workloads were
+    ///   free to take the ports.
     package mutating func noteClaims(after former: WorkloadSpec?, wasStopped: Bool, at time: UInt64) {
         let before: Set<Claim> = former?.claims ?? []
         var times: [UInt64: UInt64] = [:]
@@ -74,7 +75,7 @@ extension WorkloadSpec {
         placement.claims = times
     }
 
-    /// The published ports that lead to a guarded site's program without its guard.
+    /// Returns an error for each published port that exposes a protected site's program without the site's access control.
     package func siteBypasses(among lines: [Publication]) -> [ConfigurationError] {
         lines.compactMap { line in
             guard line.callee == nil, line.port.protocol == .tcp, line.address?.isLoopback != true,

@@ -1,4 +1,4 @@
-// The datagrams of mDNS and SSDP, as `lan: discover` relays them between a workload and the host's local networks.
+// The mDNS and SSDP datagrams that `lan: discover` relays between a workload and the host's local networks.
 
 import Identity
 import Primitives
@@ -13,24 +13,24 @@ package enum DiscoveryGroup: CaseIterable, Sendable {
         self = group
     }
 
-    /// 224.0.0.251:5353 (RFC 6762), or 239.255.255.250:1900 (UPnP).
+    /// The group's multicast endpoint: 224.0.0.251:5353 for mDNS (RFC 6762), or 239.255.255.250:1900 for SSDP (UPnP).
     package var endpoint: Endpoint {
         self == .mdns
             ? Endpoint(IPAddress(v4: 0xE000_00FB), 5353) : Endpoint(IPAddress(v4: 0xEFFF_FFFA), 1900)
     }
 
-    /// Whether answers go to the port that a message came from, and not to the group.
+    /// Returns whether replies to the message are sent to its source port, rather than to the multicast group.
     package func isAnsweredDirectly(_ data: [UInt8], fromPort port: UInt16) -> Bool {
         self == .mdns ? port != endpoint.port : data.starts(with: "M-SEARCH".utf8)
     }
 
-    /// An mDNS query whose questions all want their answers by multicast (RFC 6762 §5.4). An answer to port 5353 of the asker's
-    /// own address would pass the relay by.
+    /// Rewrites an mDNS query so that all its questions request multicast answers (RFC 6762 §5.4). A unicast answer to port 5353
+    /// of the querier's address would bypass the relay.
     package func askingGroup(_ data: [UInt8]) -> [UInt8] {
         guard self == .mdns, data.count > 12, data[2] & 0x80 == 0 else { return data }
         var (data, offset) = (data, 12)
         for _ in 0..<(Int(data[4]) << 8 | Int(data[5])) {
-            // A name is labels, and then a zero or a pointer of two bytes.
+            // Skip the question's name, which is a series of labels ended by a zero byte or a two-byte pointer.
             while offset < data.count, (1..<64).contains(data[offset]) { offset += 1 + Int(data[offset]) }
             guard offset < data.count else { break }
             offset += data[offset] == 0 ? 5 : 6
@@ -40,12 +40,13 @@ package enum DiscoveryGroup: CaseIterable, Sendable {
         return data
     }
 
-    /// A message of the workload with the host's address in place of its own, which nobody outside can reach.
+    /// Returns a workload's message with the workload's address, which is unreachable from outside, replaced by the host's.
     package func rewritten(_ data: [UInt8], own: IPAddress, as host: IPAddress) -> [UInt8] {
         var data = data
         switch self {
         case .mdns:
-            // An A record from its type on: class IN with or without the cache-flush bit, a lifetime, the length 4.
+            // Find A records by their fixed fields: type A, class IN with or without the cache-flush bit, a time to live, and the
+            // length 4.
             for found in data.ranges(ofEach: [0, 4] + own.bytes) where found.lowerBound >= 8 {
                 let start = found.lowerBound - 8
                 guard data[start] == 0, data[start + 1] == 1, data[start + 2] & 0x7F == 0,
@@ -64,13 +65,13 @@ package enum DiscoveryGroup: CaseIterable, Sendable {
     }
 }
 
-/// A whole UDP datagram over IPv4.
+/// An unfragmented UDP datagram over IPv4.
 package struct DiscoveryDatagram: Hashable, Sendable {
     package let source: Endpoint
     package let destination: Endpoint
     package let data: [UInt8]
 
-    /// The longest message of mDNS (RFC 6762 §17).
+    /// The maximum size of an mDNS message (RFC 6762 §17).
     package static let bytesMaximum = 9_000
 
     package init(source: Endpoint, destination: Endpoint, data: [UInt8]) {
@@ -79,7 +80,7 @@ package struct DiscoveryDatagram: Hashable, Sendable {
         self.data = data
     }
 
-    /// Nil for other packets, and for fragments.
+    /// Parses an IPv4 packet. Returns nil unless it is an unfragmented UDP datagram.
     package init?(packet bytes: [UInt8]) {
         guard let start = SentPacket(bytes)?.payload, let dial = RefusedDial(sent: bytes),
             dial.flowProtocol == .udp,
@@ -89,7 +90,7 @@ package struct DiscoveryDatagram: Hashable, Sendable {
         self.init(source: dial.source, destination: dial.destination, data: Array(bytes[(start + 8)...]))
     }
 
-    /// For a raw socket, whose kernel fills in the IP header's length and checksum.
+    /// The datagram as an IP packet for a raw socket. The kernel fills in the IP header's length and checksum.
     package var packet: [UInt8] {
         var bytes: [UInt8] = [0x45, 0, 0, 0, 0, 0, 0, 0, 255, FlowProtocol.udp.rawValue, 0, 0]
         bytes += source.address.bytes + destination.address.bytes
@@ -100,9 +101,9 @@ package struct DiscoveryDatagram: Hashable, Sendable {
     }
 }
 
-/// The workload's device that leads to the mesh.
+/// The workload's network interface, which connects it to the mesh.
 package enum WorkloadDevice {
     package static let name = "eth0"
-    /// On `veth` it has the first of these indexes that is free. No other device has the last one.
+    /// The candidate interface indexes on `veth`, of which the first free one is used. No other interface has the last one.
     package static let indexes: [Int32] = [10, 1_000]
 }

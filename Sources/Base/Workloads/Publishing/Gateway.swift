@@ -1,33 +1,33 @@
-// Launches without a program, whose published ports lead to other workloads; and the one that each host runs for `mesh apply`.
+// Gateways: launches without a program, whose published ports are forwarded to other workloads. Each host runs one for `mesh apply`.
 
 import Identity
 import Primitives
 
 extension WorkloadName {
-    /// Opens the published ports of a host. Callees believe what it says about its clients' addresses.
+    /// The system workload that opens a host's published ports. Callees trust the client addresses that it reports.
     package static let gateway = try! WorkloadName(namespace: "mesh", name: "gateway")
 
-    /// The pattern that matches this name alone.
+    /// The pattern that matches only this name.
     package var pattern: IdentityPattern {
         IdentityPattern(namespace: .exactly(namespace), name: .exactly(name))
     }
 }
 
 extension WorkloadConfiguration {
-    /// Whether the launch is a sidecar alone, without a program and a network of its own.
+    /// Whether the launch consists of only a sidecar, with no program or network namespace of its own.
     package var isGateway: Bool {
         isBeside
             || command.isEmpty && programs.isEmpty && image.name.isEmpty && !publish.isEmpty
                 && publish.allSatisfy { $0.callee != nil }
     }
 
-    /// The index of the line of `accepts` that names the hosts' gateways.
+    /// The index of the `accepts` entry that admits the hosts' gateways, if there is one.
     var gatewayRule: Int? {
         accepts.firstIndex { $0.from == WorkloadName.gateway.pattern && $0.requests.isEmpty }
     }
 
-    /// The ports that gateways may call besides those that are found. So a program that listens on 127.0.0.1 alone is
-    /// reached by its published port, as it is without a gateway.
+    /// The ports that gateways may call in addition to the automatically detected ones. So a program that listens only on
+    /// 127.0.0.1 is reachable through its published port, as it is without a gateway.
     package var gatewayPorts: [ServicePort] {
         guard servesWhatListens, let index = gatewayRule else { return [] }
         return accepts[index].ports.map { ServicePort($0, .tcp) }
@@ -56,6 +56,6 @@ extension WorkloadConfiguration {
 }
 
 extension WorkloadName {
-    /// The workload whose state all hosts of a domain share.
+    /// The system workload whose state store all hosts of a domain share.
     package static let domainStore = try! WorkloadName(namespace: "mesh", name: "hosts")
 }

@@ -1,15 +1,15 @@
-// The config of a host's gateway, from the specs of all standing orders.
+// Builds the configuration of a host's gateway from the specs of all current deployment orders.
 
 import Identity
 import Primitives
 
 package enum GatewayPlan {
-    /// Nil where nothing is published.
+    /// Returns the gateway's configuration, or nil if no port is published.
     ///
     /// - Parameters:
-    ///   - specs: of two that want one port the older claim gets it, and else the first.
-    ///   - sites: the settings of workloads that may have sites. An older site keeps its port.
-    ///   - current: the config in force. A workload that has a port there keeps it against an equally old claim.
+    ///   - specs: the workloads' specs. If two claim one port, the older claim wins, and otherwise the first spec.
+    ///   - sites: the settings of workloads that may have sites. A site with an older claim keeps its port.
+    ///   - current: the gateway's current configuration. A workload that has a port in it wins against an equally old claim.
     package static func configuration(
         for specs: [WorkloadSpec], beside sites: [PlacementSettings] = [],
         after current: WorkloadConfiguration?
@@ -31,7 +31,7 @@ package enum GatewayPlan {
         {
             gateway.publish.append(line)
         }
-        // Sorted, so that a repeated order changes nothing.
+        // Sort the ports, so that repeating a deployment order doesn't change the configuration.
         gateway.publish.sort { ($0.port, $0.spelling) < ($1.port, $1.spelling) }
         for line in gateway.publish {
             guard let call = line.callee.map({ WorkloadConfiguration.Call(target: $0, port: line.target) }),
@@ -42,7 +42,7 @@ package enum GatewayPlan {
         return gateway.publish.isEmpty ? nil : gateway
     }
 
-    /// The spec by which a runner keeps that config running. No change of it needs a new start.
+    /// Returns the spec with which a runner keeps the gateway running. No change to its configuration requires a restart.
     package static func spec(of gateway: WorkloadConfiguration) -> WorkloadSpec {
         func list(_ key: String, _ entries: [String]) -> String {
             "\(key):\n" + entries.map { "  - \"\($0)\"\n" }.joined()
@@ -59,7 +59,7 @@ package enum GatewayPlan {
 }
 
 extension WorkloadSpec {
-    /// The spec's published ports, as lines of a gateway.
+    /// The spec's published ports, as `publish` entries of a gateway that forwards to this workload.
     package var gatewayLines: [Publication] {
         published.map { publication in
             var line = publication
@@ -70,12 +70,12 @@ extension WorkloadSpec {
 }
 
 extension WorkloadConfiguration {
-    /// Lets a workload that opens its published ports call it at their targets. All other callers reach what they reached
-    /// before. It uses only keys that earlier releases know.
+    /// Allows `opener`, the workload that opens this one's published ports, to call their target ports. Other callers' access is
+    /// unchanged. Uses only config keys that earlier releases know.
     package mutating func accept(_ opener: WorkloadName, for published: [Publication]) {
         let targets = Set(published.map { ServicePort($0.target, $0.port.protocol) }).sorted()
         if serves.isEmpty {
-            // TCP ports are found by themselves, and UDP ports only by `any`.
+            // With an empty `serves`, TCP ports are detected automatically, but UDP ports must be listed or covered by `any`.
             if targets.contains(where: { $0.protocol == .udp }) {
                 serves = accepts.isEmpty ? targets : [.any]
             }

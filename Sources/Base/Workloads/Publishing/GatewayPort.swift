@@ -1,10 +1,11 @@
-// A port of a host's gateway, and whether it is open. The launcher notes them in the instance's directory, and the runner tells all hosts.
+// A port of a host's gateway, and whether it is open. The launcher records these in the instance's directory, and the runner
+// reports them to all hosts.
 
 import Primitives
 
 package struct GatewayPort: Hashable, Sendable {
     package var line: Publication
-    /// 0 where it is open, else the errno of bind(2); nil before it was tried.
+    /// 0 if the port is open, otherwise the errno of bind(2); nil before the first attempt.
     package var result: Int32?
 
     package init(_ line: Publication, result: Int32?) {
@@ -12,7 +13,7 @@ package struct GatewayPort: Hashable, Sendable {
         self.result = result
     }
 
-    /// The launcher's file, in the instance's directory.
+    /// The name of the file in the instance's directory in which the launcher records the ports.
     package static let fileName = "ports"
 
     package var item: CBOR { .array([line.item, result.map { .unsigned(UInt64(clamping: $0)) } ?? .null]) }

@@ -1,4 +1,4 @@
-// Why a host doesn't give a port, and what to do about it.
+// The reason why a host port can't be opened, with advice on fixing it.
 
 import Identity
 import Primitives
@@ -9,7 +9,7 @@ package enum PortFailure: String, Hashable, Sendable {
     case noAddress = "no-address"
     case other
 
-    /// From an errno of bind(2), as Linux numbers them.
+    /// Classifies a Linux errno of bind(2).
     package init(_ code: Int32) {
         switch code {
         case 98: self = .taken

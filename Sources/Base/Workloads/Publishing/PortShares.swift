@@ -1,16 +1,16 @@
-// How the connections of one sidecar are shared among its published ports.
+// Divides one sidecar's connection limit among its published ports.
 
-/// Half of all connections is reserved for the ports in equal parts, and the other half goes to the first that asks.
+/// A connection limit, of which half is reserved for the ports in equal parts, and the other half is first come, first served.
 package struct PortShares: Sendable {
     private let maximum: Int
 
     package init(maximum: Int) { self.maximum = maximum }
 
-    /// Whether a port may take one more client.
+    /// Returns whether a port may accept one more client.
     ///
     /// - Parameters:
-    ///   - own: the clients of this port.
-    ///   - all: the clients of each open port, this one included.
+    ///   - own: the number of this port's clients.
+    ///   - all: the number of clients of each open port, including this one.
     package func hasRoom(own: Int, all: [Int]) -> Bool {
         let reserve = max(1, maximum / (2 * max(1, all.count)))
         if own < reserve { return all.reduce(0, +) < maximum }

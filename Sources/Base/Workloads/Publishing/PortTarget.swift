@@ -1,19 +1,19 @@
-// The target of a published port that leads to another workload. Policies are asked about that callee.
+// The target of a published port that is forwarded to another workload. Policy checks apply to that callee.
 //
-// Earlier releases open such ports by a port relay: a workload `mesh/NAMESPACE-NAME` whose program relays the bytes, and whose command
-// names the callee of each port. This release runs a port relay's config without that program.
+// Earlier releases open such ports with a port relay: a workload `mesh/NAMESPACE-NAME` whose program relays the bytes, and whose
+// command names the callee of each port. This release runs a port relay's config without that program.
 
 import Identity
 import Primitives
 
 package struct PortTarget: Hashable, Sendable {
-    /// Where the port relay's program listens, inside its own network.
+    /// The port on which the port relay's program listens, inside its own network.
     package var port: ServicePort
     package var callee: WorkloadName
     /// The callee's port.
     package var target: UInt16
 
-    /// How the program is started, before a word for each port.
+    /// The command that starts a port relay's program. One argument per port follows it.
     package static let command = ["mesh-runner", "door"]
 
     package init(port: ServicePort, callee: WorkloadName, target: UInt16) {
@@ -22,7 +22,7 @@ package struct PortTarget: Hashable, Sendable {
         self.target = target
     }
 
-    /// `10001=web.shop.mesh:8080`, or `10001/udp=…`.
+    /// Parses a port relay's argument: `10001=web.shop.mesh:8080`, or `10001/udp=…`.
     package init?(_ word: String) {
         let parts = word.split(whereSeparator: { $0 == "=" || $0 == ":" }).map(String.init)
         guard parts.count == 3, let port = try? ServicePort(parsing: parts[0]), let target = UInt16(parts[2]),
@@ -35,12 +35,12 @@ package struct PortTarget: Hashable, Sendable {
         "\(port.port)\(port.protocol == .udp ? "/udp" : "")=\(name):\(target)"
     }
 
-    /// The callee's name, as programs ask for it.
+    /// The callee's DNS name.
     package var name: String { "\(callee.name).\(callee.namespace).mesh" }
 }
 
 extension WorkloadConfiguration {
-    /// The workload that clients of a published port are for, and its port; nil where that is this one.
+    /// Returns the workload and port that a published port is forwarded to, or nil if that is this workload itself.
     package func way(of publication: Publication) -> PortTarget? {
         let port = ServicePort(publication.target, publication.port.protocol)
         if let callee = publication.callee {
@@ -54,7 +54,7 @@ extension WorkloadConfiguration {
 
     package var isPortRelay: Bool { workload.isOfMesh && command.starts(with: PortTarget.command) }
 
-    /// A port relay's config as a launch without a program; any other config as it is.
+    /// A port relay's config converted to a launch without a program. Any other config is unchanged.
     package var withoutRelay: WorkloadConfiguration {
         guard isPortRelay else { return self }
         var direct = self
@@ -71,15 +71,15 @@ extension WorkloadConfiguration {
 }
 
 extension WorkloadName {
-    /// Whether mesh runs it for itself.
+    /// Whether this is one of mesh's own system workloads.
     package var isOfMesh: Bool { IdentityPattern.meshOwn.matches(self) }
 
-    /// The workload that opens this one's published ports on hosts of earlier releases.
+    /// The name of the port relay: the workload that opens this workload's published ports on hosts of earlier releases.
     package var portRelay: WorkloadName {
         let text = "\(namespace)-\(name)"
         if let portRelay = try? WorkloadName(namespace: "mesh", name: text) { return portRelay }
         let hash = SHA256.hash(Array(text.utf8)).prefix(8)
-        // Letters and digits alone.
+        // The name is always valid, because the hash contributes only letters and digits.
         return try! WorkloadName(namespace: "mesh", name: "door-" + Array(hash).hex)
     }
 }

@@ -5,9 +5,9 @@ import Identity
 import Primitives
 
 package enum ProxyProtocol {
-    /// A header's description of its connection.
+    /// A parsed PROXY protocol header.
     package struct Header: Hashable, Sendable {
-        /// Nil where the proxy speaks for itself, or of something that isn't TCP.
+        /// The original client; nil if the connection is the proxy's own, or isn't TCP.
         package var client: Endpoint?
         package var byteCount: Int
 
@@ -24,7 +24,7 @@ package enum ProxyProtocol {
         case none
     }
 
-    /// The size limit for a header of either version; a version 2 header may have many more fields.
+    /// The size limit for a header of either version. It allows for the many optional fields of version 2.
     package static let headerBytesMaximum = 2_048
 
     private static let signature: [UInt8] = [
@@ -33,7 +33,7 @@ package enum ProxyProtocol {
 
     // MARK: Writing
 
-    /// The header that tells the workload of its client.
+    /// Returns the header that passes the client's address to the workload.
     package static func header(
         _ version: Publication.ProxyHeader, from client: Endpoint, to server: Endpoint
     ) -> [UInt8] {
@@ -52,7 +52,7 @@ package enum ProxyProtocol {
     }
 
     private static func binary(_ client: Endpoint, _ server: Endpoint) -> [UInt8] {
-        // Version 2, command PROXY; then the family with TCP.
+        // After the signature, 0x21 means version 2 with the command PROXY, and the next byte is the address family and protocol.
         guard client.address.isIPv4 == server.address.isIPv4 else { return signature + [0x21, 0x00, 0, 0] }
         let addresses = client.address.bytes + server.address.bytes
         let ports = [client.port, server.port].flatMap { [UInt8($0 >> 8), UInt8($0 & 0xFF)] }
@@ -73,7 +73,7 @@ package enum ProxyProtocol {
     }
 
     private static func readText(_ bytes: [UInt8]) -> Reading {
-        // The longest line that the protocol has is 107 bytes.
+        // A version 1 header has at most 107 bytes.
         guard let end = bytes.prefix(107).firstIndex(of: 0x0A) else {
             return bytes.count < 107 ? .incomplete : .none
         }
@@ -95,13 +95,13 @@ package enum ProxyProtocol {
         guard bytes[12] >> 4 == 2, count <= headerBytesMaximum else { return .none }
         guard bytes.count >= count else { return .incomplete }
         let size = bytes[13] == 0x11 ? 4 : bytes[13] == 0x21 ? 16 : 0
-        // Command LOCAL: the proxy's own check of health.
+        // There is no client for the command LOCAL, which proxies use for health checks, or for protocols other than TCP.
         guard bytes[12] & 0x0F == 1, size > 0 else { return .header(Header(client: nil, byteCount: count)) }
         guard length >= 2 * size + 4, let raw = IPAddress(Array(bytes[16..<(16 + size)])) else {
             return .none
         }
         let port = UInt16(bytes[16 + 2 * size]) << 8 | UInt16(bytes[17 + 2 * size])
-        // An IPv4 address inside an IPv6 one is that IPv4 address.
+        // Convert an IPv4-mapped IPv6 address to IPv4.
         let isMapped = raw.isV6 && raw.high == 0 && raw.low >> 32 == 0xFFFF
         let address = isMapped ? IPAddress(v4: UInt32(truncatingIfNeeded: raw.low)) : raw
         return .header(Header(client: Endpoint(address, port), byteCount: count))

@@ -1,15 +1,15 @@
-// Addresses by which the workload sees clients whose own can't be used inside it: those of 127.0.0.1, of IPv6, of UDP,
-// and all of them on `slirp`. They lie in 198.19.255.0/24 whatever the mesh's range is, so that programs don't take them for
-// private ones, and trust them.
+// Substitute addresses, which the workload sees for clients whose real addresses can't be used inside it: clients on 127.0.0.1,
+// IPv6 and UDP clients, and all clients on `slirp`. They are in 198.19.255.0/24 regardless of the mesh's range, so that programs
+// don't mistake them for private addresses and trust them.
 
 import Identity
 import Primitives
 
 package struct SubstituteAddresses: Sendable {
-    /// 198.19.255.0
+    /// The base of the IPv4 substitute addresses, 198.19.255.0.
     package static let base: UInt32 = 0xC613_FF00
     package static let count = 254
-    /// The counterpart for programs that listen on IPv6 alone is 2001:2::/120, which is reserved for benchmarks, too.
+    /// The base of the substitute addresses for programs that listen only on IPv6: 2001:2::/120, which is also reserved for benchmarks.
     package static let baseV6 = IPAddress(high: 0x2001_0002 << 32, low: 0)
 
     package static func v6(of substitute: IPAddress) -> IPAddress {
@@ -22,7 +22,8 @@ package struct SubstituteAddresses: Sendable {
 
     package init() {}
 
-    /// The client's substitute address. It stays the same while the client is among the last 254, and is reused after that.
+    /// Returns the client's substitute address. It stays the same while the client is among the 254 most recent, and is reused
+    /// after that.
     package mutating func address(for client: IPAddress) -> IPAddress {
         uses += 1
         if let number = numbers[client] {
@@ -41,7 +42,7 @@ package struct SubstituteAddresses: Sendable {
         return SubstituteAddresses.address(number)
     }
 
-    /// Each address in use, and whom it stands for.
+    /// Each substitute address in use, with the real address of its client.
     package var all: [(address: IPAddress, client: IPAddress)] {
         clients.enumerated().map { (SubstituteAddresses.address($0.offset), $0.element.address) }
     }

@@ -1,26 +1,26 @@
 import Identity
 import Primitives
 
-/// The way on which a connection reaches a workload. It decides whether the client counts as `outside/clients`.
+/// The route by which a connection reaches a workload. It determines whether the client counts as `outside/clients`.
 package enum WayIn: CaseIterable, Sendable {
-    /// Another workload's program calls.
+    /// A call from another workload's program.
     case peer
     /// A port that the workload publishes itself.
     case ownPort
     case gateway
-    /// The workload that published the callee's ports before there were gateways.
+    /// A port relay: the workload that published the callee's ports before gateways existed.
     case portRelay
     case site
-    /// A line of another workload's `publish` that names the callee.
+    /// An entry in another workload's `publish` that forwards to the callee.
     case forwarder
-    /// The loopback ports by which a program calls with `--beside`.
+    /// A loopback port through which a program makes calls in `--beside` mode.
     case besidePort
-    /// A loopback port of `mesh forward`, whose clients count as the user.
+    /// A loopback port of `mesh forward`, whose clients count as the local user.
     case forwardedPort
 
-    /// The way of a connection that a sidecar opens.
+    /// Classifies a connection that a sidecar opens.
     ///
-    /// - Parameter line: the published port at which the connection has arrived; nil if the program has made it.
+    /// - Parameter line: the published port at which the connection arrived; nil if the program opened it.
     package init(of configuration: WorkloadConfiguration, to callee: WorkloadName, by line: Publication?) {
         if line.map(configuration.hasOwnClients) ?? configuration.isBeside {
             self = configuration.isBeside ? .besidePort : .forwardedPort
@@ -29,8 +29,8 @@ package enum WayIn: CaseIterable, Sendable {
         }
     }
 
-    /// The way of a connection that a sidecar receives. Sidecars of earlier releases don't mark every outside client, but
-    /// mesh's own entrances have no other clients.
+    /// Classifies a connection that a sidecar receives. Sidecars of earlier releases don't mark every outside client, but all
+    /// clients of mesh's own ingress workloads are outside clients.
     package init(from caller: WorkloadName, to callee: WorkloadName, isMarkedOutside: Bool) {
         switch caller {
         case .outsideClients: self = .ownPort

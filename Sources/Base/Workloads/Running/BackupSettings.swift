@@ -4,26 +4,26 @@ import Identity
 import Primitives
 
 package struct BackupSettings: Hashable, Sendable {
-    /// A directory, `host:NAME`, or a repository as restic names it.
+    /// The destination: a directory, `host:NAME`, or a restic repository.
     package var repository = ""
-    /// Empty where mesh keeps the key.
+    /// The repository's password; empty if mesh manages the key.
     package var password = ""
-    /// A hash of the key that mesh keeps. `mesh` sets it, never a file.
+    /// A hash of the key that mesh manages. Set by `mesh`, never by a config file.
     package var keyID = ""
-    /// Whether the weekly trial starts the service on the restored files.
+    /// Whether the weekly restore test starts the service on the restored files.
     package var startsOnTrial = true
-    /// Daily where it isn't set.
+    /// The backup schedule; daily if it isn't set.
     package var schedule = Schedule()
-    /// How many backups stay.
+    /// The number of backups to retain.
     package var keep: UInt64 = 7
-    /// A shell's command that runs in the workload first.
+    /// A shell command that runs in the workload before each backup.
     package var before = ""
-    /// For restic alone, such as `AWS_ACCESS_KEY_ID`.
+    /// Environment variables that are passed only to restic, such as `AWS_ACCESS_KEY_ID`.
     package var variables: [String: String] = [:]
 
     package init() {}
 
-    /// The host of the domain that keeps the backups, if any.
+    /// The host of the domain that stores the backups, if the destination is `host:NAME`.
     package var host: String? { repository.hasPrefix("host:") ? String(repository.dropFirst(5)) : nil }
 
     private static let fix = "write {to: /mnt/backups/shop, at: \"0 3 * * *\", keep: 7}"
@@ -63,7 +63,7 @@ package struct BackupSettings: Hashable, Sendable {
         settings = own
     }
 
-    /// Repositories that restic reaches by starting another program are left out.
+    /// Validates a backup destination. Repository types that restic reaches by starting another program aren't supported.
     package static func repository(_ text: String) throws(ConfigurationError) -> String {
         let isHost = text.hasPrefix("host:") && WorkloadName.isLabel(String(text.dropFirst(5)))
         guard isHost || ["/", "s3:", "b2:", "rest:"].contains(where: text.hasPrefix) else {
@@ -86,21 +86,21 @@ package struct BackupSettings: Hashable, Sendable {
         return own.filter { !$0.1.isEmpty } + variables.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
     }
 
-    /// As a config file has it.
+    /// The settings as written in a config file.
     var value: ConfigurationValue { .fields(pairs.map { ($0.name, .text($0.text)) }) }
 
     var item: CBOR {
         .array(pairs.map { .text("\($0.name)=\($0.text)") } + (keyID.isEmpty ? [] : [.array([.text(keyID)])]))
     }
 
-    /// Keys of later versions are passed over.
+    /// Decodes the settings, ignoring keys from later versions.
     init?(_ item: CBOR) {
         guard let items = item.asArray else { return nil }
         var settings: BackupSettings?
         for text in items.compactMap(\.asText) { try? BackupSettings.read(text, into: &settings) }
         guard let settings else { return nil }
         self = settings
-        // The id is used in file names.
+        // Accept only hexadecimal digits, because the id is used in file names.
         if let id = try? CBORFields(array: items.last).text(0, maximum: 64), id.allSatisfy(\.isHexDigit) {
             keyID = id
         }

@@ -1,5 +1,5 @@
-// A volume that is one small file, such as a secret, or one file of such a volume, on its way to the hosts that may run its
-// workload.
+// A small file that is sent with a deployment order to the hosts that may run its workload. It is either a single-file volume,
+// such as a secret, or one file of such a volume.
 
 import Primitives
 
@@ -28,7 +28,7 @@ package struct CarriedFile: Hashable, Sendable {
         try self.init(
             name: fields.text(0), mode: fields.integer(2), user: fields.integer(3), group: fields.integer(4),
             content: fields.bytes(1))
-        // The name becomes a path below its namespace's directory.
+        // Validate the name, because it becomes a path below its namespace's directory.
         let parts = name.split(separator: "/", omittingEmptySubsequences: false)
         guard (1...512).contains(name.utf8.count), !name.utf8.contains(0),
             parts.allSatisfy({ (1...255).contains($0.utf8.count) && $0 != "." && $0 != ".." })

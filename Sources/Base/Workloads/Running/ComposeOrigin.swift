@@ -1,6 +1,6 @@
-// The compose project that a spec belongs to, with the names that docker would use.
+// The compose project that a spec belongs to, with the names that Docker would use.
 //
-//   STATE/compose/NAMESPACE    the `ProjectIdentity`, which outlives the project's orders
+//   STATE/compose/NAMESPACE    the `ProjectIdentity`, which outlives the project's deployment orders
 
 import Identity
 import Primitives
@@ -9,9 +9,9 @@ package struct ProjectIdentity: Hashable, Sendable {
     package var namespace: String
     /// The name by which docker compose knows the project.
     package var name: String
-    /// The name with which the files are read. The names of volumes and networks depend on it.
+    /// The project name with which the compose files are read. The names of volumes and networks depend on it.
     package var writtenName: String
-    /// Whether a release that followed links in the project's path has created the project. Its paths keep that meaning.
+    /// Whether the project was created by a release that followed symbolic links in its path. Its paths keep that interpretation.
     package var followsLinks: Bool
 
     package init(namespace: String, name: String, writtenName: String, followsLinks: Bool) {
@@ -30,16 +30,16 @@ package struct ProjectIdentity: Hashable, Sendable {
         try self.init(
             namespace: fields.text(0), name: fields.text(1), writtenName: fields.text(2),
             followsLinks: fields.bool(3))
-        // The namespace becomes the name of a file.
+        // Validate the namespace, because it becomes the name of a file.
         try fields.require(WorkloadName.isLabel(namespace), "namespace")
     }
 }
 
 package struct ComposeOrigin: Hashable, Sendable {
     package struct Service: Hashable, Sendable {
-        /// As the file has it.
+        /// The service's name as written in the compose file.
         package let name: String
-        /// The key `container_name`.
+        /// The service's `container_name`, if it has one.
         package let containerName: String?
 
         package init(name: String, containerName: String?) {

@@ -1,15 +1,15 @@
-// A line of cron: the minutes, hours, days, months and days of the week at which something begins. Pure.
+// A cron expression: the minutes, hours, days, months and days of the week at which something starts. Performs no I/O.
 
 import Primitives
 
 package struct CronLine: Hashable, Sendable {
-    /// Bit masks, with one bit for each value.
+    /// The matching values of each field, as bit masks with one bit per value.
     fileprivate var minutes: UInt64 = 0
     fileprivate var hours: UInt64 = 0
     fileprivate var days: UInt64 = 0
     fileprivate var months: UInt64 = 0
     fileprivate var weekdays: UInt64 = 0
-    /// Both day of the month and day of the week are restricted, so a match of either is enough.
+    /// Whether both the day of the month and the day of the week are restricted, in which case a match of either is enough.
     fileprivate var isEitherDay = false
 
     /// Whether the line matches every hour, and so follows elapsed time instead of the time of day.
@@ -19,7 +19,7 @@ package struct CronLine: Hashable, Sendable {
         hours >> UInt64(hour) & 1 == 1 && minutes >> UInt64(minute) & 1 == 1
     }
 
-    /// - Parameter day: since 1970.
+    /// Returns whether the expression matches a date, given as days since 1970-01-01.
     func includes(day: Int64) -> Bool {
         let date = WallTime.civil(daysSinceEpoch: day)
         guard months >> UInt64(date.month) & 1 == 1 else { return false }
@@ -31,7 +31,7 @@ package struct CronLine: Hashable, Sendable {
     }
 }
 
-// MARK: - Text
+// MARK: - Parsing
 
 extension CronLine {
     private static let fix = "write minute, hour, day, month and day of the week: \"0 3 * * mon-fri\""
@@ -41,7 +41,7 @@ extension CronLine {
         "@daily": "0 0 * * *", "@midnight": "0 0 * * *", "@hourly": "0 * * * *",
     ]
 
-    /// `*/5 * * * *`, or `@daily` and its like.
+    /// Parses a cron expression such as `*/5 * * * *`, or a macro such as `@daily`.
     package init(parsing text: String) throws(ConfigurationError) {
         if text.hasPrefix("@") {
             guard let line = CronLine.named[text.lowercased()] else {
@@ -55,7 +55,7 @@ extension CronLine {
             return
         }
         var fields = text.split { $0 == " " || $0 == "\t" }.map(String.init)
-        // Some tools have a leading field for seconds.
+        // Accept a leading seconds field of 0, which some tools have.
         if fields.count == 6, fields[0] == "0" { fields.removeFirst() }
         guard fields.count == 5 else {
             throw ConfigurationError(
@@ -68,10 +68,10 @@ extension CronLine {
         days = try CronField.day.bits(fields[2])
         months = try CronField.month.bits(fields[3])
         weekdays = try CronField.weekday.bits(fields[4])
-        // 7 is Sunday, too.
+        // Fold weekday 7 into 0, because both mean Sunday.
         weekdays = (weekdays | weekdays >> 7) & 0x7F
         isEitherDay = [fields[2], fields[4]].allSatisfy { !$0.hasPrefix("*") && !$0.hasPrefix("?") }
-        // Leap days may be eight years apart.
+        // Search nine years for a matching date, because leap days may be eight years apart.
         guard (0..<366 * 9).contains(where: { includes(day: $0) }) else {
             throw ConfigurationError(
                 "the schedule \"\(text)\" never matches a date", fix: "use a day that exists in that month"
@@ -80,11 +80,11 @@ extension CronLine {
     }
 }
 
-/// A field of a cron line, which has five.
+/// A single field of a five-field cron expression.
 private struct CronField: Sendable {
     let what: String
     let range: ClosedRange<Int>
-    /// Names for the values, from the range's lower bound on.
+    /// The names of the field's values, starting at the range's lower bound.
     var names: [String] = []
 
     static let minute = CronField(what: "minute", range: 0...59)
@@ -102,7 +102,7 @@ private struct CronField: Sendable {
 
     var all: UInt64 { range.reduce(0) { $0 | 1 << UInt64($1) } }
 
-    /// `*`, `1-5`, `*/10`, `mon,wed-fri`.
+    /// Parses a field such as `*`, `1-5`, `*/10` or `mon,wed-fri` into a bit mask.
     func bits(_ text: String) throws(ConfigurationError) -> UInt64 {
         var bits: UInt64 = 0
         for item in text.split(separator: ",", omittingEmptySubsequences: false) {
@@ -129,7 +129,7 @@ private struct CronField: Sendable {
     }
 
     private func duration(_ text: String) throws(ConfigurationError) -> ClosedRange<Int> {
-        // 0 and 7 are both Sunday, and count once.
+        // For weekdays, `*` stops at 6, so that Sunday (0 and 7) counts only once.
         if text == "*" || text == "?" {
             return range.lowerBound...min(range.upperBound, all == 0xFF ? 6 : 63)
         }
@@ -137,7 +137,7 @@ private struct CronField: Sendable {
         guard ends.count <= 2, let first = value(ends[0]), var last = value(ends[ends.count - 1]) else {
             throw refusal(text)
         }
-        // `sat-sun`
+        // Treat Sunday at the end of a range as 7, as in `sat-sun`.
         if range.upperBound == 7, last == 0, first > 0 { last = 7 }
         guard first <= last else {
             throw ConfigurationError(

@@ -1,9 +1,9 @@
-// The settings for the data in a workload's mounts. Changing them restarts nothing.
+// The settings for the data in a workload's mounts. Changing them doesn't restart the workload.
 
 import Primitives
 
 package struct DataSettings: Hashable, Sendable {
-    /// The mounts that are no data, each by its target or its source.
+    /// The mounts that aren't treated as the workload's data, each identified by its target or its source.
     package struct Exceptions: Hashable, Sendable {
         package var scratch: [String] = []
         package var shared: [String] = []
@@ -11,7 +11,7 @@ package struct DataSettings: Hashable, Sendable {
 
         package init() {}
 
-        /// Each entry with the role that it gives.
+        /// Each entry, with the role that it gives its mount.
         package var entries: [(text: String, role: Mount.Role)] {
             scratch.map { ($0, .scratch) } + shared.map { ($0, .shared) } + local.map { ($0, .local) }
         }
@@ -27,29 +27,31 @@ package struct DataSettings: Hashable, Sendable {
         }
     }
 
-    /// On how many hosts the data lies, the workload's own included.
+    /// The number of hosts that store the data, including the workload's own host.
     package var copies: UInt64 = 1
-    /// Rises each time that the data gets another home. `mesh` sets it, never a file.
+    /// A counter that increases each time that the data moves to another home host. Set by `mesh`, never by a config file.
     package var epoch: UInt64 = 0
     package var backup: BackupSettings?
-    /// Whether another host goes on by itself when the home is lost.
+    /// Whether another host takes over automatically when the data's home host is lost.
     package var takesOver = false
-    /// From the first order with `takesOver` on. `mesh` sets it, never a file.
+    /// The identity of the takeover lease, present from the first deployment order with `takesOver`. Set by `mesh`, never by a
+    /// config file.
     package var leaseOrigin: LeaseOrigin?
-    /// The machine that the home's name stood for; 0 where unknown. No other machine of that name begins a volume.
+    /// The id of the machine that had the home host's name; 0 if unknown. No other machine of that name may create a new volume.
     package var homeMachine: UInt64 = 0
     package var exceptions = Exceptions()
-    /// The longest pause for a snapshot.
+    /// The maximum time for which the program is paused for a snapshot, in seconds.
     package var pauseSeconds: UInt64 = 1
-    /// Whether the service keeps a home and snapshots of its own, apart from the rest of its project.
+    /// Whether the service has its own home host and snapshots, separate from the rest of its project.
     package var isIndependent: Bool = false
-    /// Services of one namespace and home with the same group share their snapshots. `mesh` sets it, never a file.
+    /// The snapshot group. Services with the same namespace, home host and group share their snapshots. Set by `mesh`, never by a
+    /// config file.
     package var group: String = ""
 
-    /// Whether the file asks for copies, backups or a takeover.
+    /// Whether the config requests copies, backups or automatic takeover.
     package var isProtected: Bool { copies > 1 || backup != nil || takesOver }
 
-    /// Nil where the service runs without a lease.
+    /// The identity of the service's takeover lease; nil if it runs without a lease.
     package var lease: LeaseOrigin? { takesOver ? leaseOrigin : nil }
 
     package init() {}
@@ -109,11 +111,11 @@ package struct DataSettings: Hashable, Sendable {
     }
 }
 
-/// Tells a lease from those of earlier workloads of the same name.
+/// Identifies a takeover lease, and distinguishes it from the leases of earlier workloads of the same name.
 package struct LeaseOrigin: Hashable, Sendable {
-    /// The home at that time, which is the first voter.
+    /// The data's home host when the lease was created, which is the lease's first voter.
     package let host: String
-    /// In milliseconds since 1970.
+    /// The time at which the lease was created, in milliseconds since 1970.
     package let time: UInt64
 
     package init(host: String, time: UInt64) {

@@ -1,8 +1,8 @@
-// The names by which a compose file's reader, a launcher and the Docker API understand each other.
+// The names that the compose file parser, the launcher and mesh's Docker API server share.
 
 extension Volume {
-    /// `memory/docker.sock:/var/run/docker.sock`: mesh's read-only Docker API for the workload's namespace. Hosts of earlier
-    /// releases read that as an empty directory, and so never show an engine's socket in its place.
+    /// Returns the volume for mesh's read-only Docker API of the workload's namespace: `memory/docker.sock:/var/run/docker.sock`.
+    /// Hosts of earlier releases read that as an empty directory, and so never expose a real engine's socket in its place.
     package static func dockerSocket(at target: String) -> Volume {
         var volume = Volume(.memory(0), at: target)
         volume.sharing = dockerSocketName
@@ -19,11 +19,11 @@ extension WorkloadConfiguration {
 }
 
 package enum DockerName {
-    /// How a launcher starts the server; a hidden subcommand.
+    /// The hidden subcommand with which a launcher starts the Docker API server.
     package static let serverSubcommand = "docker-api"
-    /// The label with the service's name as its file has it.
+    /// The label that holds the service's name as written in its compose file.
     package static let serviceLabel = "com.docker.compose.service"
-    /// Labels that carry `container_name` and `expose`, and aren't shown as labels.
+    /// The internal labels that carry `container_name` and `expose`. They aren't shown as labels.
     package static let nameLabel = "mesh.container-name"
     package static let portsLabel = "mesh.expose"
 }

@@ -1,11 +1,11 @@
 import Primitives
 
-/// Tells a runner that a launch's program has exited, while the launch stays to deliver the program's last bytes.
+/// Notifies a runner that a launch's program has exited, while the launch keeps running to deliver the program's last bytes.
 ///
-/// The notice goes through a FIFO in the instance's managed directory. A launcher opens it before it changes its user, and a
+/// The notice is sent through a FIFO in the instance's managed directory. A launcher opens it before it changes its user, and a
 /// runner that starts later can open it too.
 package struct ExitNotice: Hashable, Sendable {
-    /// The variable that gives the launcher the FIFO's path.
+    /// The environment variable that gives the launcher the FIFO's path.
     package static let variableName = "MESH_EXIT_NOTICE"
     package static let bytesMaximum = 64
 

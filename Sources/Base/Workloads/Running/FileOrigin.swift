@@ -2,14 +2,14 @@ import Primitives
 
 /// The user's file from which a `CarriedFile` was read. A restart reads that file again.
 package struct FileOrigin: Hashable, Sendable {
-    /// Empty for the workload's first program.
+    /// The name of the program that mounts the file; empty for the workload's first program.
     package let program: String
-    /// The mount point of the carried file.
+    /// The path at which the file is mounted.
     package let target: String
     package let path: String
-    /// The directory that links in the path must not leave.
+    /// The directory that symbolic links in `path` must not lead out of.
     package let confinement: String?
-    /// The applying host; empty in an order for one host alone.
+    /// The host on which the workload was applied; empty in a deployment order for a single host.
     package var host: String
 
     package init(program: String, target: String, path: String, confinement: String?, host: String) {
@@ -20,7 +20,7 @@ package struct FileOrigin: Hashable, Sendable {
         self.host = host
     }
 
-    /// The name of the `CarriedFile` that the configuration mounts at the target.
+    /// Returns the name of the `CarriedFile` that the configuration mounts at `target`.
     package func carriedName(in configuration: WorkloadConfiguration) -> String? {
         let volumes: [Volume] = configuration.programImages.filter { $0.program == program }.flatMap(
             \.image.volumes)

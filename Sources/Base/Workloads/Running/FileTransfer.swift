@@ -4,22 +4,23 @@ import Primitives
 
 package struct FileTransfer: Hashable, Sendable {
     package enum Action: UInt64, Sendable {
-        /// Exits with 0 if `directory` is one.
+        /// Exits with 0 if `directory` is a directory.
         case test = 0
         /// Writes a tar stream of `name` to standard output.
         case pack = 1
-        /// Reads a tar stream from standard input.
+        /// Extracts a tar stream from standard input.
         case unpack = 2
     }
 
-    /// Holds a transfer for `mesh exec`, or for a launch of a stopped instance. Earlier releases ignore it, and run `tarWords`.
+    /// The environment variable that passes a transfer to `mesh exec`, or to a launch of a stopped instance. Earlier releases
+    /// ignore it, and run `tarWords`.
     package static let variableName: String = "MESH_FILE_TRANSFER"
 
     package let action: Action
     package let directory: String
-    /// An entry of the directory, or `.` for its content.
+    /// The entry of `directory` to transfer, or `.` for all its contents.
     package var name: String = "."
-    /// Whether a link at `name` stands for its target.
+    /// Whether a symbolic link at `name` is followed.
     package var followsLink: Bool = false
     /// Whether unpacked files get the stream's owners instead of the workload's user.
     package var keepsOwners: Bool = false
@@ -29,7 +30,7 @@ package struct FileTransfer: Hashable, Sendable {
         self.directory = directory
     }
 
-    /// The same step as a command of tar.
+    /// The equivalent tar command.
     package var tarWords: [String] {
         switch action {
         case .test: ["tar", "-cf", "/dev/null", "--no-recursion", directory + "/."]

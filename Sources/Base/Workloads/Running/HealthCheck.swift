@@ -1,34 +1,34 @@
-// `health:`: how a runner finds out whether a program does its work, in the terms of docker's healthcheck.
+// The `health` key: how a runner checks that a program works, modelled on Docker's healthcheck.
 
 import Primitives
 
 package struct HealthCheck: Hashable, Sendable {
     package enum Test: Hashable, Sendable {
-        /// Run inside the workload; exit code 0 passes.
+        /// A command that runs inside the workload, and passes if it exits with 0.
         case command([String])
-        /// Asked from inside the workload.
+        /// An HTTP or TCP probe that is made from inside the workload.
         case probe(ServiceProbe)
     }
 
     package var test: Test
-    /// Between the end of a check and the next one.
+    /// The delay between the end of one check and the start of the next.
     package var interval = MonotonicTime.Duration.seconds(30)
-    /// A check that takes longer has failed.
+    /// The time after which a running check counts as failed.
     package var timeout = MonotonicTime.Duration.seconds(30)
-    /// Failures in a row after which the program is unhealthy.
+    /// The number of consecutive failures after which the program is unhealthy.
     package var retries: UInt32 = 3
     /// The time that the program may take to start, in addition to the time for `retries` checks.
     package var startPeriod = MonotonicTime.Duration.seconds(0)
-    /// The longest pause between checks before the first that passes.
+    /// The maximum delay between checks until the first one passes.
     package var startInterval = MonotonicTime.Duration.seconds(5)
-    /// The program in whose files a command runs, if the workload has several; nil for the first.
+    /// The program in whose file system a check command runs, if the workload has several; nil for the first.
     package var program: String?
-    /// Whether an unhealthy program is started again.
+    /// Whether an unhealthy program is restarted.
     package var restarts = true
 
     package init(test: Test) { self.test = test }
 
-    /// The order by which a launch runs it once.
+    /// The request that makes a launch run the check once.
     package var order: ProgramOrder {
         switch test {
         case .command(let words):
@@ -54,19 +54,19 @@ package struct ServiceProbe: Hashable, Sendable {
         self.path = path
     }
 
-    /// As the configuration has it.
+    /// The probe as written in a configuration.
     package var description: String {
         path.map { "http://localhost:\(port)\($0)" } ?? "tcp://localhost:\(port)"
     }
 }
 
-// MARK: - Text
+// MARK: - Parsing
 
 extension ConfigurationGrammar {
     private static let testFix =
         "write http://localhost:8080/health, tcp://localhost:5432 or a command such as [pg_isready, -q]"
 
-    /// Parses a single text: a URL or port of the workload's own, or a shell command. Nil for `none`.
+    /// Parses a check given as one string: a URL or port of the workload itself, or a shell command. Returns nil for `none`.
     package static func healthCheck(_ text: String) throws(ConfigurationError) -> HealthCheck? {
         if ["none", "no", "off", "false"].contains(text.lowercased()) { return nil }
         guard let end = text.range(of: "://") else {
@@ -114,7 +114,8 @@ extension ConfigurationGrammar {
         return HealthCheck(test: .probe(ServiceProbe(port: port, path: scheme == "http" ? path : nil)))
     }
 
-    /// `http` of `localhost:8080/health`, which a shell would look for as a program; nil for a command.
+    /// Returns the scheme that is missing from a text such as `localhost:8080/health`, which a shell would try to run as a
+    /// program. Returns nil if the text looks like a command.
     private static func missingScheme(_ text: String) -> String? {
         guard let colon = text.firstIndex(of: ":"), colon > text.startIndex, !text.contains(" ") else {
             return nil
@@ -125,7 +126,7 @@ extension ConfigurationGrammar {
         return port.count == rest.count ? "tcp" : "http"
     }
 
-    /// Docker's list: `[CMD, …]`, `[CMD-SHELL, …]` or `[NONE]`; or the words of a command alone.
+    /// Parses a check in Docker's list form (`[CMD, …]`, `[CMD-SHELL, …]` or `[NONE]`), or as a command's plain arguments.
     package static func healthCheck(words: [String]) throws(ConfigurationError) -> HealthCheck? {
         switch (words.first, words.count) {
         case ("NONE", 1): return nil
@@ -139,7 +140,7 @@ extension ConfigurationGrammar {
         }
     }
 
-    /// `1m30s`, `500ms`, `1.5h`, as docker has them; a number alone counts seconds.
+    /// Parses a duration in Docker's syntax: `1m30s`, `500ms` or `1.5h`. A bare number means seconds.
     package static func duration(_ text: String) throws(ConfigurationError) -> MonotonicTime.Duration {
         let fix = "write 30s, 1m30s or 500ms, up to one day"
         let units: [String: Double] = ["ms": 1, "us": 0.001, "s": 1_000, "m": 60_000, "h": 3_600_000]
@@ -160,7 +161,7 @@ extension ConfigurationGrammar {
 }
 
 extension String {
-    /// Without Foundation's ranges.
+    /// Returns the bounds of the first occurrence of `text`, without using Foundation.
     fileprivate func range(of text: String) -> (lower: Index, upper: Index)? {
         var start = startIndex
         while start < endIndex {
@@ -172,7 +173,7 @@ extension String {
 }
 
 extension HealthCheck {
-    /// As a config file has it.
+    /// The check as written in a config file.
     var value: ConfigurationValue {
         let test: ConfigurationValue =
             switch test {
@@ -251,7 +252,7 @@ extension ServiceProbe {
 }
 
 extension Limits {
-    /// From a program's start to its first check; while it starts each pause is twice the one before.
+    /// The delay from a program's start to its first health check. While the program is starting, each delay is twice the previous one.
     package static let firstHealthPause = MonotonicTime.Duration.milliseconds(100)
     package static let healthIntervalMinimum = MonotonicTime.Duration.milliseconds(10)
     package static let healthDurationMaximum = MonotonicTime.Duration.seconds(86_400)

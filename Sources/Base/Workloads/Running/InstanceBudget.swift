@@ -1,4 +1,4 @@
-// `available: 2`: how many instances stay ready while others are changed or moved. Pure.
+// The `available` key: how many instances must stay ready while others are updated or moved. Performs no I/O.
 
 import Primitives
 
@@ -10,14 +10,14 @@ package struct InstanceBudget: Hashable, Sendable {
     }
 
     package var amount: Amount
-    /// Whether the amount counts instances that may be missing, or else those that must be ready.
+    /// Whether `amount` counts the instances that may be unavailable, rather than those that must be ready.
     package var isMissing = false
-    /// Workloads of one namespace whose budgets have the same group share it; empty for one of its own.
+    /// The group of workloads in the same namespace that share this budget; empty if it isn't shared.
     package var group = ""
 
     package init(_ amount: Amount) { self.amount = amount }
 
-    /// How many of `count` instances may be missing at once.
+    /// Returns how many of `count` instances may be unavailable at once.
     package func spared(of count: UInt64) -> UInt64 {
         let number: UInt64 =
             switch amount {
@@ -28,12 +28,12 @@ package struct InstanceBudget: Hashable, Sendable {
     }
 }
 
-// MARK: - Text
+// MARK: - Parsing and printing
 
 extension InstanceBudget {
     private static let fix = "write 2, 50% or {missing: 1}"
 
-    /// `2` or `50%`.
+    /// Parses an amount such as `2` or `50%`.
     package static func amount(_ text: String) throws(ConfigurationError) -> Amount {
         let isShare = text.hasSuffix("%")
         guard let number = UInt64(isShare ? text.dropLast().filter { $0 != " " } : text),
@@ -73,7 +73,7 @@ extension InstanceBudget {
         budget = own
     }
 
-    /// `2`, or `50%`.
+    /// The amount as text, such as `2` or `50%`.
     package var spelling: String {
         switch amount {
         case .number(let number): "\(number)"
@@ -81,7 +81,7 @@ extension InstanceBudget {
         }
     }
 
-    /// As a config file has it.
+    /// The budget as written in a config file.
     var value: ConfigurationValue {
         if !isMissing, group.isEmpty { return .text(spelling) }
         return .fields(

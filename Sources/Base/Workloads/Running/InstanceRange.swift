@@ -1,13 +1,13 @@
-// `instances: {least: 2, most: 10, processor: 70%}`: autoscaling of a workload by its instances' usage. Pure.
+// The settings for autoscaling a workload by its instances' usage: `instances: {least: 2, most: 10, processor: 70%}`. Performs no I/O.
 
 import Primitives
 
 package struct InstanceRange: Hashable, Sendable {
     /// The target for each instance's average usage.
     package enum Amount: Hashable, Sendable {
-        /// A percentage of the instance's reserve.
+        /// A percentage of the resources that the instance reserves.
         case share(UInt64)
-        /// Thousandths of a processor, or bytes.
+        /// An absolute amount per instance, in thousandths of a processor or in bytes.
         case each(UInt64)
     }
 
@@ -27,11 +27,11 @@ package struct InstanceRange: Hashable, Sendable {
 
 extension Limits {
     package static let scaleDownDuration = MonotonicTime.Duration.seconds(300)
-    /// In percent: a program may well use more than it reserves.
+    /// The maximum autoscaling target, in percent of the reservation. It exceeds 100, because a program may use more than it reserves.
     package static let rangeShareMaximum: UInt64 = 10_000
 }
 
-// MARK: - Text
+// MARK: - Parsing and printing
 
 extension InstanceRange {
     private static let fix = "write {min: 2, max: 10, cpu: 70%}"
@@ -89,7 +89,7 @@ extension InstanceRange {
         return duration
     }
 
-    /// As a config file has it.
+    /// The settings as written in a config file.
     var value: ConfigurationValue {
         func text(_ amount: Amount, _ unit: String) -> ConfigurationValue {
             switch amount {

@@ -1,16 +1,17 @@
-// The settings of a workload that runs to an end. They are no part of its version, and earlier releases ignore them.
+// The settings of a job (a workload that runs to completion). They aren't part of the workload's version, and earlier releases
+// ignore them.
 
 import Identity
 import Primitives
 
 package struct JobSettings: Hashable, Sendable {
-    /// Whether its file says that it ends. A compose service without `restart` may as well be a server.
+    /// Whether the workload's file declares it to be a job. A compose service without `restart` could also be a server.
     package var isDeclared = false
-    /// How often it is started again after a failure; nil for no limit.
+    /// The maximum number of restarts after failures; nil for no limit.
     package var retries: UInt32?
-    /// The time for all tries of one run together.
+    /// The time limit for all attempts of one run together.
     package var deadline: MonotonicTime.Duration?
-    /// The time for each try.
+    /// The time limit for each attempt.
     package var tryDeadline: MonotonicTime.Duration?
 
     package init() {}
@@ -34,9 +35,9 @@ package struct JobSettings: Hashable, Sendable {
 }
 
 extension WorkloadSpec {
-    /// Names one run of a job in a domain: changes that need no start keep it. All runs by a schedule have the same.
+    /// Returns the id of one run of a job in a domain. Changes that need no restart keep the id, and all scheduled runs share one.
     ///
-    /// - Returns: nil where the domain remembers no run: of a server, and of a workload on each host.
+    /// - Returns: nil if the domain doesn't track the workload's runs, as for a server or a workload that runs on each host.
     package func runID(turn: UInt64) -> UInt64? {
         guard !isOutline, placement.count != .eachHost, !IdentityPattern.meshOwn.matches(workload) else {
             return nil
@@ -47,18 +48,18 @@ extension WorkloadSpec {
         return CBOR.array([.unsigned(launchVersion), .bytes(saltLine), .unsigned(turn)]).shortHash
     }
 
-    /// Whether a run that has begun is never begun again, even if its end is unknown.
+    /// Whether a run that has started is never started again, even if its outcome is unknown.
     package var runsAtMostOnce: Bool { job.isDeclared && restart == .never && !schedule.isSet }
 }
 
 extension WorkloadConfiguration {
-    /// Whether the config shows that its program waits for callers.
+    /// Returns whether the config suggests that the program is a server: it has a health or readiness check, published ports or sites.
     package func isServer(_ placement: PlacementSettings) -> Bool {
         health != nil || readiness != nil || !publish.isEmpty || !placement.sites.isEmpty
     }
 }
 
 extension Limits {
-    /// A longer deadline is taken for this one.
+    /// The maximum deadline of a job, in seconds. Longer deadlines are clamped to it.
     package static let jobSecondsMaximum: UInt64 = 10 * 366 * 86_400
 }

@@ -1,18 +1,19 @@
-// The file by which a runner tells a launch until when its programs may run.
+// The file with which a runner tells a launch the deadline until which its programs may run.
 
 import Identity
 import Primitives
 
 package enum LeaseFile {
-    /// The variable that names the file, for `mesh-launch` alone.
+    /// The environment variable that names the file. It is meant only for `mesh-launch`.
     package static let variableName = "MESH_LEASE_FILE"
-    /// The deadline of a launch whose service no longer has a lease to keep.
+    /// The deadline for a launch whose service no longer needs a lease. It never arrives.
     package static let never = MonotonicTime(nanoseconds: 1 << 62)
     package static let bytes = 16
-    /// Between two readings by the launcher.
+    /// The interval at which the launcher reads the file.
     package static let readingDuration = MonotonicTime.Duration.milliseconds(250)
 
-    /// The time since boot, twice: the file is rewritten in place, and a reader has to notice half a write.
+    /// Encodes the deadline (as time since boot) twice, so that a reader can detect a torn write, because the file is rewritten
+    /// in place.
     package static func content(_ deadline: MonotonicTime) -> [UInt8] {
         let half = withUnsafeBytes(of: deadline.nanoseconds.bigEndian) { Array($0) }
         return half + half
@@ -25,7 +26,7 @@ package enum LeaseFile {
 }
 
 extension MeshPaths {
-    /// A file for each lease, with this host's votes.
+    /// The directory with one file per lease, which holds this host's votes.
     package var leasesDirectory: String { state + "/leases" }
 
     package func leaseFile(of slot: Slot) -> String {

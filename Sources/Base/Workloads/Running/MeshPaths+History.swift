@@ -1,15 +1,16 @@
-// Where a host keeps the history of its domain, and its alerts.
+// The paths at which a host stores its domain's event history and its alerts.
 
 extension MeshPaths {
     package var historyDirectory: String { state + "/history" }
-    /// A file for each page of this host's journal.
+    /// The directory with one file per page of this host's journal.
     package var ownHistoryDirectory: String { historyDirectory + "/own" }
-    /// A directory for each other host, with its pages as they came.
+    /// The directory with one subdirectory per other host, which holds that host's journal pages as received.
     package var otherHistoriesDirectory: String { historyDirectory + "/hosts" }
-    /// Launchers add a line for each refused call, and the runner takes the file: milliseconds since 1970, workload, text.
+    /// The file to which launchers append a line for each refused call, and which the runner consumes. A line has the
+    /// milliseconds since 1970, the workload and a text.
     package var refusedCallsFile: String { historyDirectory + "/refused" }
     package var alertsDirectory: String { state + "/alerts" }
-    /// With the addresses and passwords of the receivers.
+    /// The file with the alert settings, including the receivers' addresses and passwords.
     package var alertSettingsFile: String { alertsDirectory + "/settings" }
     package var alertStatusFile: String { alertsDirectory + "/status" }
 }

@@ -1,44 +1,44 @@
-// A mount of a workload with its role, which decides where the workload may run, and what is copied, moved and backed up.
+// A workload's mount and its role. The role determines where the workload may run, and what is copied, moved and backed up.
 
 import Identity
 import Primitives
 
 package struct Mount: Hashable, Sendable {
     package enum Role: String, Sendable {
-        /// The content has one home, and is copied, moved and backed up.
+        /// The content is stored on one home host, and is copied, moved and backed up.
         case data
-        /// The content has one home, which it never leaves.
+        /// The content is stored on one home host, which it never leaves.
         case local
-        /// The content is data, and stays on its home until all hosts have a release that moves such mounts.
+        /// The content is data that stays on its home host until all hosts run a release that can move such mounts.
         case pinned
-        /// All hosts see the same files there, so the workload runs wherever the path exists.
+        /// All hosts see the same files at this path, so the workload can run wherever the path exists.
         case shared
-        /// The content may begin empty anywhere.
+        /// The content may start empty on any host.
         case scratch
         /// Each instance has its own content.
         case instance
         /// Each host has its own content.
         case host
-        /// A read-only file, which travels in the order.
+        /// A read-only file, which is embedded in the deployment order.
         case carried
-        /// A read-only directory of the project, which travels beside the order.
+        /// A read-only directory of the project, which is distributed as an archive alongside the deployment order.
         case project
     }
 
     package enum Source: Hashable, Sendable {
         case named(String)
-        /// A whole path of the applying host.
+        /// An absolute path on the host where the workload was applied.
         case path(String)
-        /// A `VOLUME` of the image.
+        /// A `VOLUME` that the image declares.
         case image
     }
 
-    /// The host and the directory where a bind's data began.
+    /// The host and directory from which a bind mount's data originally came.
     package struct Origin: Hashable, Sendable {
-        /// Empty until the workload has a home.
+        /// The host's name; empty until the workload has a home host.
         package var host: String
         package var path: String
-        /// Whether the data begins in mesh's own directory if that host lacks the path.
+        /// Whether the data starts out in mesh's own directory if that host lacks the path.
         package var isOptional = false
 
         package init(host: String, path: String) {
@@ -47,20 +47,20 @@ package struct Mount: Hashable, Sendable {
         }
     }
 
-    /// Empty for the workload's first image.
+    /// The name of the program that has the mount; empty for the workload's first image.
     package var program: String
     package var source: Source
     package var target: String
     package var isReadOnly: Bool
     package var role = Role.data
-    /// The name of the volume that holds its data; empty for other roles.
+    /// The name of the volume that holds the mount's data; empty for roles other than data.
     package var volume = ""
-    /// The mount's directory inside that volume, with a leading slash; empty for the whole volume. For other roles it is the end
-    /// of the path that lies inside a writable bind.
+    /// The mount's directory inside `volume`, with a leading slash; empty for the whole volume. For roles other than data, it is
+    /// the trailing part of the path that lies inside a writable bind mount.
     package var subpath = ""
-    /// Nil where no directory of a host is to be taken for the data.
+    /// The host directory from which the data is initially taken; nil if there is none.
     package var origin: Origin?
-    /// The content of a mount with the role `project`, in an order for the domain.
+    /// The archive of a mount with the role `project`, in a deployment order for the domain.
     package var files: ProjectDirectory?
 
     package init(_ source: Source, at target: String, isReadOnly: Bool = false, program: String = "") {
@@ -72,17 +72,18 @@ package struct Mount: Hashable, Sendable {
 
     package var path: String? { if case .path(let path) = source { path } else { nil } }
     package var isNamed: Bool { if case .named = source { true } else { false } }
-    /// Whether the launcher has to be told the volume, since the config doesn't name it.
+    /// Whether the launcher must be told which volume backs this mount, because the config doesn't name one.
     package var isRedirected: Bool { role == .data && !isNamed }
-    /// The writable bind out of which no link may lead this mount; nil for data, which is confined to its volume.
+    /// The writable bind mount that symbolic links in this mount's path must not lead out of. Nil for data mounts, which are
+    /// confined to their volume.
     package var confinement: String? {
         guard role != .data, !subpath.isEmpty, let path, path.hasSuffix(subpath) else { return nil }
         return String(path.dropLast(subpath.count))
     }
-    /// Whether the mount keeps its workload on one host.
+    /// Whether the mount pins its workload to one host.
     package var isFixed: Bool { role == .local || role == .pinned }
 
-    /// Whether an order has to state the role. Without a statement a named volume is data, and a path has to exist.
+    /// Whether a deployment order must record the role explicitly. By default, a named volume is data, and a host path must exist.
     package var isStated: Bool {
         switch role {
         case .data: !isNamed
@@ -127,11 +128,11 @@ extension Mount {
             default: .image
             }
         try self.init(source, at: fields.text(2), isReadOnly: fields.bool(3), program: fields.text(0))
-        // A later release's role keeps the workload where it is.
+        // Treat an unknown role from a later release as `local`, which keeps the workload on its current host.
         role = Role(rawValue: try fields.text(4)) ?? .local
         volume = try fields.text(5)
         subpath = try fields.text(6)
-        // Both become parts of paths.
+        // Validate the volume and the subpath, because both become parts of paths.
         try fields.require(
             role != .data || (try? ConfigurationGrammar.volumeName(volume)) == volume, "volume")
         try fields.require(
@@ -145,10 +146,10 @@ extension Mount {
 }
 
 extension [Mount] {
-    /// The variable that tells `mesh-launch` which volumes or archives stand for binds, and for volumes of images.
+    /// The environment variable that tells `mesh-launch` which volumes or archives back the bind mounts and the images' volumes.
     package static let variableName = "MESH_MOUNTS"
 
-    /// `NAME=value`; nil where the config says all.
+    /// The environment entry for `mesh-launch`, as `NAME=value`; nil if the config already describes all mounts.
     package var variable: String? {
         let redirected: [Mount] = filter { $0.isRedirected || $0.files != nil || $0.confinement != nil }
         guard !redirected.isEmpty else { return nil }
@@ -164,7 +165,7 @@ extension [Mount] {
 }
 
 extension WorkloadConfiguration {
-    /// The config's images, each with the name by which a `Mount` knows its program.
+    /// The config's images, each with the program name that `Mount.program` uses for it.
     package var programImages: [(program: String, image: ImageSettings)] {
         let first: WorkloadProgram? = leader
         let all: [(program: String, image: ImageSettings)] =
@@ -174,7 +175,7 @@ extension WorkloadConfiguration {
 }
 
 extension WorkloadSpec {
-    /// The volumes that have a lineage. Those that mesh writes from secrets and configs have none.
+    /// The volumes whose history is tracked in a lineage record. Volumes that mesh generates from secrets and configs have none.
     package var dataVolumes: [String] {
         let generated: [String] = volumes.filter {
             GeneratedVolume.isName(String($0.dropFirst(workload.namespace.count + 1)))
@@ -183,17 +184,18 @@ extension WorkloadSpec {
         return Set(volumes.filter { !generated.contains($0) || written.contains($0) }).sorted()
     }
 
-    /// The stated mount at the same place.
+    /// Returns the spec's mount that has the same program and target as `other`.
     package func mount(like other: Mount) -> Mount? {
         mounts.first { $0.program == other.program && $0.target == other.target }
     }
 
-    /// Whether a host needs this path to run the workload. The data of a bind brings its own directory, and so do project files.
+    /// Returns whether `path` must exist on a host for it to run the workload. It needn't if mesh supplies the directory, as for
+    /// data, scratch and project mounts.
     package func needs(path: String) -> Bool {
         !mounts.contains { $0.path == path && ($0.role == .data || $0.role == .scratch || $0.files != nil) }
     }
 
-    /// Gives a spec from before there were roles those of the later version, so that it finds data that has moved since.
+    /// Gives a spec that predates mount roles the roles of a later version, so that it finds data that has moved since.
     package mutating func inheritRoles(of later: WorkloadSpec) {
         guard mounts.isEmpty, let images = typed?.programImages else { return }
         mounts = later.mounts.filter { mount in
@@ -215,7 +217,7 @@ extension WorkloadSpec {
 }
 
 extension String {
-    /// Whether this path is the other one, or lies below it.
+    /// Returns whether this path equals `other` or is below it.
     package func isWithin(path other: String) -> Bool {
         self == other || hasPrefix(other == "/" ? other : other + "/")
     }

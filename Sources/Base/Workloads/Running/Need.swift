@@ -1,15 +1,15 @@
-// `needs:`: conditions on other workloads that must hold before a workload is started. Pure.
+// An entry of `needs`: a condition on another workload that must hold before this workload is started. Performs no I/O.
 
 import Identity
 import Primitives
 
 package struct Need: Hashable, Sendable {
     package enum Condition: String, Sendable, CaseIterable {
-        /// The needed workload runs, and didn't end at once.
+        /// The needed workload is running, and didn't exit immediately.
         case started
         /// The needed workload passes its health check.
         case healthy
-        /// The needed workload has run, and ended with exit code 0.
+        /// The needed workload has run, and exited with code 0.
         case completed
     }
 
@@ -21,10 +21,10 @@ package struct Need: Hashable, Sendable {
         self.condition = condition
     }
 
-    /// As a config file has it, for one of another namespace, too.
+    /// The dependency as written in a config file, always with its namespace.
     var spelling: String { "\(workload):\(condition.rawValue)" }
 
-    /// `for db to be healthy`
+    /// A phrase for messages about waiting, such as `for db to be healthy`.
     package var wording: String {
         switch condition {
         case .started: "for \(workload) to be started"
@@ -33,11 +33,11 @@ package struct Need: Hashable, Sendable {
         }
     }
 
-    /// Workloads that wait for each other, each for the next and the last for the first; nil where none do.
+    /// Returns a dependency cycle, in which each workload waits for the next and the last for the first, or nil if there is none.
     package static func circle(among needs: [WorkloadName: [Need]]) -> [WorkloadName]? {
         var settled: Set<WorkloadName> = []
         for start in needs.keys.sorted() where !settled.contains(start) {
-            // The path from `start`, with each workload's unvisited needs.
+            // The depth-first search's path from `start`, with each workload's unvisited dependencies.
             var way: [(name: WorkloadName, rest: [WorkloadName])] = [(start, targets(of: start, in: needs))]
             while let last = way.indices.last {
                 guard let next = way[last].rest.popLast() else {
@@ -57,7 +57,7 @@ package struct Need: Hashable, Sendable {
 }
 
 extension ConfigurationGrammar {
-    /// `db`, `db:healthy` or `shop/db:completed`; docker's `service_healthy` is `healthy`.
+    /// Parses `db`, `db:healthy` or `shop/db:completed`. Docker's conditions, such as `service_healthy`, are accepted too.
     package static func need(_ text: String, namespace: String) throws(ConfigurationError) -> Need {
         let colon = text.lastIndex(of: ":")
         let name = String(text[..<(colon ?? text.endIndex)])
@@ -82,7 +82,7 @@ extension ConfigurationGrammar {
         return Need(workload: workload, condition: condition)
     }
 
-    /// Docker's words, too.
+    /// Parses a restart policy. Docker's spellings are accepted too.
     package static func restart(_ text: String) throws(ConfigurationError) -> WorkloadSpec.Restart {
         switch text.lowercased() {
         case "always", "unless-stopped", "yes", "true": return .always

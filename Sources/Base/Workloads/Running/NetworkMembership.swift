@@ -1,15 +1,17 @@
-// A service's place in a network of a compose file, by which services of other projects find it. Pure.
+// A service's membership in a compose network, through which services of other projects find it. Performs no I/O.
 
 import Primitives
 
 package struct NetworkMembership: Hashable, Sendable {
-    /// As docker calls the network: `proxy`, or `shop_default`.
+    /// The network's Docker name, such as `proxy` or `shop_default`.
     package var network: String
-    /// The file gives the name, by `name` or `external`. Otherwise it is made of the project's.
+    /// Whether the compose file names the network explicitly, with `name` or `external`. Otherwise the name is derived from the
+    /// project's.
     package var isNamed: Bool
-    /// The names by which others in this network ask for the service.
+    /// The names by which other services in this network look up the service.
     package var aliases: [String]
-    /// False where `x-mesh` has that key, which then is the whole list.
+    /// Whether the membership adds to the service's `calls` and `accepts`. Each is false if `x-mesh` sets that key, which then
+    /// gives the complete list.
     package var calls = true
     package var accepts = true
 
@@ -19,7 +21,7 @@ package struct NetworkMembership: Hashable, Sendable {
         self.aliases = aliases
     }
 
-    /// Two made-up names that are equal by chance join nothing.
+    /// Returns whether both memberships are in the same network. Two derived names that happen to be equal don't count.
     package func meets(_ other: NetworkMembership) -> Bool {
         network == other.network && (isNamed || other.isNamed)
     }

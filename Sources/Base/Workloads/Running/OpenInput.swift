@@ -1,12 +1,14 @@
-/// A standard input that never ends, for compose's keys `stdin_open` and `tty`.
+/// A standard input that never reaches end-of-file, for compose's keys `stdin_open` and `tty`.
 package enum OpenInput: String, Sendable {
     case pipe
     case terminal
 
-    /// The launcher's variable, which has `PROGRAM:KIND` for each program. Earlier releases ignore the variable.
+    /// The launcher's environment variable, which lists `PROGRAM:KIND` for each program. Earlier releases ignore it.
     package static let variableName: String = "MESH_OPEN_INPUT"
 
-    /// - Parameter inputs: by the program's name, which is empty in a workload with a single program.
+    /// Returns the environment entry for the launcher, or nil if there are no inputs.
+    ///
+    /// - Parameter inputs: the input kinds by program name, which is empty in a workload with a single program.
     package static func variable(for inputs: [String: OpenInput]) -> String? {
         let entries: [String] = inputs.map { "\($0):\($1.rawValue)" }.sorted()
         return entries.isEmpty ? nil : "\(variableName)=\(entries.joined(separator: ","))"

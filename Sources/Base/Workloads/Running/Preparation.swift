@@ -1,14 +1,14 @@
-// The setup that runs before mesh-launch, in the process that becomes it.
+// The setup that runs before mesh-launch, in the process that then executes it.
 
 import Primitives
 
 package struct Preparation: Hashable, Sendable {
-    /// A program that runs to its end.
+    /// A setup command that runs to completion.
     package struct Step: Hashable, Sendable {
         package var words: [String]
-        /// Whether the launch goes on where it fails.
+        /// Whether the launch continues if the step fails.
         package var mayFail: Bool
-        /// Whether it keeps the runner's user, whatever the program's is.
+        /// Whether the step runs as the runner's user, regardless of the program's user.
         package var isPrivileged: Bool
 
         package init(words: [String], mayFail: Bool, isPrivileged: Bool) {
@@ -22,7 +22,7 @@ package struct Preparation: Hashable, Sendable {
         }
     }
 
-    /// A directory that is made where it isn't there, and given to the program's user.
+    /// A directory that is created if it is missing, and is owned by the program's user.
     package struct Directory: Hashable, Sendable {
         package var path: String
         package var mode: UInt32
@@ -33,7 +33,7 @@ package struct Preparation: Hashable, Sendable {
         }
     }
 
-    /// A resource limit, by its number for setrlimit(2); UInt64.max for none.
+    /// A resource limit, identified by its number for setrlimit(2). UInt64.max means unlimited.
     package struct Limit: Hashable, Sendable {
         package var resource: UInt32
         package var soft: UInt64
@@ -50,7 +50,7 @@ package struct Preparation: Hashable, Sendable {
     package var user = ""
     package var directories: [Directory] = []
     package var steps: [Step] = []
-    /// Run once the program has begun.
+    /// The steps that run after the program has started.
     package var laterSteps: [Step] = []
     package var limits: [Limit] = []
     package var umask: UInt32?
@@ -104,7 +104,7 @@ extension Preparation.Step {
 }
 
 extension Preparation {
-    /// The file that a unit names by `PIDFile=`. Stored specs have it only as their first step.
+    /// The path from a systemd unit's `PIDFile=`. Stored specs record it only as their first step, which removes the file.
     package var pidFile: String? {
         steps.first?.words.last.flatMap { steps[0] == Step(removingPIDFile: $0) ? $0 : nil }
     }

@@ -1,12 +1,12 @@
-// The health and readiness checks of one of a workload's several programs. Pure.
+// The health and readiness checks of one program in a workload that has several. Performs no I/O.
 
 import Primitives
 
 package struct ProgramChecks: Hashable, Sendable {
     package var program: String
-    /// Where it fails, that program alone is started again.
+    /// The program's health check. If it fails, only this program is restarted.
     package var health: HealthCheck?
-    /// Callers find the workload while the readiness checks of all its programs pass.
+    /// The program's readiness check. Callers can reach the workload while the readiness checks of all its programs pass.
     package var readiness: HealthCheck?
 
     package init(program: String, health: HealthCheck?, readiness: HealthCheck?) {
@@ -15,12 +15,12 @@ package struct ProgramChecks: Hashable, Sendable {
         self.readiness = readiness
     }
 
-    /// The checks from a program's config; nil if it has none.
+    /// Takes the checks from a program's config. Returns nil if it has none.
     package init?(_ program: WorkloadProgram) {
         guard program.health != nil || program.readiness != nil else { return nil }
         func own(_ check: HealthCheck?) -> HealthCheck? {
             guard var check else { return nil }
-            // Commands are run in its files, where it has some of its own.
+            // Run a check command in the program's own image, if it has one.
             if program.hasImage, case .command = check.test { check.program = check.program ?? program.name }
             return check
         }

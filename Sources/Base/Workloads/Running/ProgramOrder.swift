@@ -1,62 +1,62 @@
-// A further program in a workload that runs: what is said about it at the workload's own socket, a packet each.
+// A request to run an additional program inside a running workload. The messages use the workload's own socket, one per packet.
 //
-//   whoever asks ─► begin, with the order as a file, since arguments may be longer than a packet, and with what is to
-//                   be the program's standard input, output and error
-//                ─► signals for it, for as long as it runs
-//                ◄─ why it didn't start, or how it ended
+//   requester ─► begin, with the request in a file, because arguments may be longer than a packet, and with the
+//                program's standard input, output and error
+//             ─► signals for the program, for as long as it runs
+//             ◄─ why the program didn't start, or how it exited
 //
-// The connection stands for whoever asks: once it is closed, the program is hung up on.
+// The connection represents the requester: when it closes, the program gets a hangup.
 
 import Primitives
 
 package struct ProgramOrder: Hashable, Sendable {
-    /// The program and its arguments, byte for byte, as the system takes them.
+    /// The program and its arguments, as the raw bytes that are passed to exec.
     package var words: [[UInt8]]
-    /// `NAME=value`; these override the workload's variables.
+    /// Environment variables, each as `NAME=value`, which override the workload's.
     package var environment: [[UInt8]] = []
     /// The working directory; nil for the workload's.
     package var directory: [UInt8]?
     /// Whether standard input is a terminal that becomes the program's controlling terminal.
     package var hasTerminal = false
-    /// A probe to run in place of a program; `words` then only names the process.
+    /// A probe to run instead of a program. `words` then only names the process.
     package var probe: ServiceProbe?
-    /// The workload's program whose files and user are used; nil for the first.
+    /// The name of the workload's program whose files and user are used; nil for the first program.
     package var program: String?
-    /// Which of the workload's programs this is a run of; nil for a further one.
+    /// The name of the workload's configured program that this request runs; nil for an additional program.
     package var run: String?
-    /// The signal that the program gets in place of SIGTERM.
+    /// The signal that the program gets instead of SIGTERM.
     package var stopSignal: Int32?
-    /// `NAME`, `UID` or either with `:GROUP`; nil for the workload's user.
+    /// The user to run as: `NAME` or `UID`, optionally with `:GROUP`; nil for the workload's user.
     package var user: String?
-    /// Whether the program gets no streams, and outlives the connection.
+    /// Whether the program runs without standard streams, and outlives the connection.
     package var isDetached: Bool = false
-    /// Replaces the program. Earlier releases ignore it, and run `words`.
+    /// A file transfer to perform instead of running a program. Earlier releases ignore it, and run `words`.
     package var transfer: FileTransfer?
 
     package init(words: [[UInt8]]) { self.words = words }
 }
 
 package enum ProgramRequest: Hashable, Sendable {
-    /// Beside it are four descriptors: the order's file, standard input, output and error.
+    /// Starts a program. Four descriptors are attached: the file with the `ProgramOrder`, and standard input, output and error.
     case begin
-    /// `toGroup`: for all that it has started too, as a terminal sends it.
+    /// Sends a signal to the program, or with `toGroup` to its whole process group, as a terminal does.
     case signal(Int32, toGroup: Bool)
-    /// Sent instead of an order: attaches to the current run of the named program, to signal it and learn of its end. The program
-    /// doesn't end with the connection.
+    /// Attaches to the current run of the named program instead of starting one, to signal it and learn of its exit. The program
+    /// doesn't stop when the connection closes.
     case follow(String)
 }
 
 package enum ProgramReport: Hashable, Sendable {
-    /// `exitCode`: as a shell gives it, 126 or 127, or 125 where it isn't the program's fault.
+    /// The program couldn't be started. `exitCode` is 126 or 127 as in a shell, or 125 if the program isn't at fault.
     case notStarted(what: String, fix: String, exitCode: Int32)
-    /// By the status of wait(2).
+    /// The program has exited, with this wait(2) status.
     case ended(waitStatus: Int32)
 }
 
 extension MeshPaths {
-    /// In an instance's directory: where its workload takes orders for programs.
+    /// The name of the socket in an instance's directory on which its workload accepts requests to run programs.
     package static let ordersSocketName = "exec.sock"
-    /// The file with a `ProgramStatus` for each program of a workload that has several.
+    /// The name of the file with a `ProgramStatus` for each program of a workload that has several.
     package static let programsName = "programs"
 }
 
@@ -73,7 +73,7 @@ extension ProgramOrder {
         static let run: UInt64 = 64
         static let stopSignal: UInt64 = 66
         static let transfer: UInt64 = 68
-        /// Earlier releases refuse an order with an odd key.
+        /// These keys are odd (critical), so that earlier releases reject a request that uses them.
         static let user: UInt64 = 67
         static let isDetached: UInt64 = 69
     }
@@ -98,7 +98,7 @@ extension ProgramOrder {
         try self.init(canonical: bytes, needsWords: true)
     }
 
-    /// - Parameter needsWords: false for `mesh run`, which has the service's own command if there are none.
+    /// - Parameter needsWords: whether a command is required. False for `mesh run`, which falls back to the service's own command.
     package init(canonical bytes: [UInt8], needsWords: Bool) throws(VersionedFields.Refusal) {
         let fields = try VersionedFields(
             canonical: bytes, of: "order", keys: Key.words...Key.program,
@@ -121,7 +121,7 @@ extension ProgramOrder {
             isDetached = fields.isTrue(Key.isDetached)
             if let item = fields[Key.transfer] { transfer = try FileTransfer(item) }
             guard words.first.map({ !$0.isEmpty }) ?? !needsWords else { throw .unexpected(field: "words") }
-            // A NUL byte would truncate a C string.
+            // Reject NUL bytes, which would truncate a C string.
             for text in words + environment + [directory ?? []] where text.contains(0) {
                 throw .unexpected(field: "text")
             }

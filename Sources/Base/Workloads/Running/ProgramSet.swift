@@ -1,14 +1,14 @@
-// Several programs of one workload, which share its network and its sidecar: what is to be started and ended, and when
-// the workload ends. Pure: time is an argument, and what is to be done comes back as orders.
+// Supervises the several programs of one workload, which share its network and its sidecar. It decides which programs to start
+// and stop, and when the workload exits. It performs no I/O: the time is an argument, and the actions are returned.
 //
 // Theory of operation
 //
-//   idle ── due ──► running ── ended ──► idle, with a pause that doubles, or permanently
+//   idle ── due ──► running ── exited ──► idle, either with a restart delay that doubles, or permanently
 //
-//   A program that needs others first is started once they have begun, or have ended with exit code 0.
+//   A program that depends on others is started once they have started, or have exited with code 0.
 //
-//   Once the programs that `ends` names have ended permanently, all others are asked to end, and after their timeout the workload
-//   ends with what is left. A request to end the workload goes to each program, and none is started again.
+//   Once the programs that `ends` names have exited permanently, all others are asked to stop, and after a timeout the workload
+//   exits even if some still run. A request to stop the workload goes to each program, and none is restarted.
 
 import Identity
 import Primitives
@@ -17,9 +17,9 @@ import Primitives
 package struct ProgramStatus: Hashable, Sendable {
     package var name: String
     package var isRunning: Bool
-    /// The program has ended, and is started again after a pause.
+    /// Whether the program isn't running, but will be started after a delay.
     package var startsAgain: Bool
-    /// Since when, in milliseconds since 1970; 0 where nothing was started yet.
+    /// The start time of the current run, in milliseconds since 1970; 0 if the program isn't running.
     package var since: UInt64
     package var restarts: UInt64
     /// The wait(2) status of the last run.
@@ -34,7 +34,7 @@ package struct ProgramSet: Sendable {
     }
 
     package enum Phase: Hashable, Sendable {
-        /// `due`: nil where it has ended permanently.
+        /// The program isn't running. `due` is its next start time, or nil if it has exited permanently.
         case idle(due: MonotonicTime?)
         case running(since: MonotonicTime)
     }
@@ -52,21 +52,21 @@ package struct ProgramSet: Sendable {
 
     package private(set) var entries: [Entry]
     private let ends: String
-    /// The wait status that the workload ends with, once that is decided.
+    /// The wait status that the workload will exit with, once that is decided.
     private var decided: Int32?
-    /// Nothing is started any more.
+    /// Whether the workload is stopping, so that no more programs are started.
     private var isEnding = false
     private var killAt: MonotonicTime?
-    /// The workload's wait status, once all is over.
+    /// The workload's final wait status; nil until it has finished.
     package private(set) var outcome: Int32?
 
-    /// - Parameter ends: `all`, `any`, or the name of the program with which the workload ends.
+    /// - Parameter ends: `all`, `any`, or the name of the program whose exit ends the workload.
     package init(_ programs: [WorkloadProgram], ends: String, at now: MonotonicTime) {
         entries = programs.map { Entry(program: $0, phase: .idle(due: now)) }
         self.ends = ends
     }
 
-    // MARK: What happens
+    // MARK: Events
 
     package mutating func started(_ index: Int, at now: MonotonicTime) {
         entries[index].phase = .running(since: now)
@@ -85,7 +85,7 @@ package struct ProgramSet: Sendable {
         entries[index] = entry
     }
 
-    /// Somebody has asked the workload to end.
+    /// Records that the workload is stopping, and cancels all pending starts.
     package mutating func end() {
         isEnding = true
         for index in entries.indices where !entries[index].isRunning {
@@ -93,7 +93,7 @@ package struct ProgramSet: Sendable {
         }
     }
 
-    // MARK: What is due
+    // MARK: Due actions
 
     package mutating func orders(at now: MonotonicTime) -> [Order] {
         var orders: [Order] = []
@@ -114,7 +114,7 @@ package struct ProgramSet: Sendable {
         return orders
     }
 
-    // MARK: Needs
+    // MARK: Dependencies
 
     private func needed(by index: Int) -> [(entry: Entry, isCompleted: Bool)] {
         entries[index].program.needs.compactMap { need in
@@ -128,7 +128,7 @@ package struct ProgramSet: Sendable {
         }
     }
 
-    /// Ends, without starting them, the programs that need a permanently failed one.
+    /// Marks as finished, without starting them, the programs that depend on a permanently failed program.
     private mutating func endHopeless() {
         for _ in entries {
             for index in entries.indices where entries[index].starts == 0 && !entries[index].isOver {
@@ -140,10 +140,10 @@ package struct ProgramSet: Sendable {
         }
     }
 
-    /// SIGTERM.
+    /// The number of SIGTERM.
     private static let terminate: Int32 = 15
 
-    /// The wait status that the workload ends with; nil while it goes on.
+    /// The wait status that the workload should exit with; nil while it should keep running.
     private var decision: Int32? {
         let over = entries.filter(\.isOver)
         switch ends {
@@ -152,7 +152,7 @@ package struct ProgramSet: Sendable {
             guard entries.allSatisfy({ $0.isOver || $0.program.isHelper }) else { return nil }
             return over.compactMap(\.lastEnd).first { $0 != 0 } ?? 0
         default:
-            // Without it the others have nobody to end with.
+            // Exit when the named program has finished, or when all programs have, in case no program has that name.
             let named = entries.first { $0.program.name == ends }
             guard named?.isOver == true || over.count == entries.count else { return nil }
             return named?.lastEnd ?? 0
@@ -165,7 +165,9 @@ package struct ProgramSet: Sendable {
         }
     }
 
-    /// - Parameter wall: the time of day at `now`, in milliseconds since 1970.
+    /// Returns the status of each program.
+    ///
+    /// - Parameter wall: the wall-clock time at `now`, in milliseconds since 1970.
     package func standings(at now: MonotonicTime, wall: UInt64) -> [ProgramStatus] {
         entries.map { entry in
             var since: UInt64 = 0
@@ -179,7 +181,7 @@ package struct ProgramSet: Sendable {
 }
 
 extension WorkloadSpec.Restart {
-    /// Whether a program is started again after such an end, by the status of wait(2).
+    /// Returns whether this policy restarts a program that has exited with the given wait(2) status.
     package func isDue(after waitStatus: Int32) -> Bool {
         switch self {
         case .always: true
@@ -188,12 +190,12 @@ extension WorkloadSpec.Restart {
         }
     }
 
-    /// Exit code 0, or a signal that asks a program to end: SIGHUP, SIGINT, SIGPIPE, SIGTERM.
+    /// Returns whether a wait status is a clean exit: code 0, or termination by SIGHUP, SIGINT, SIGPIPE or SIGTERM.
     package static func isClean(_ waitStatus: Int32) -> Bool {
         waitStatus == 0 || [1, 2, 13, 15].contains(waitStatus)
     }
 
-    /// The pause before a restart, after `failures` unexpected ends in a row.
+    /// Returns the delay before a restart, after `failures` consecutive unexpected exits.
     package static func pause(after failures: UInt64) -> MonotonicTime.Duration {
         min(Limits.restartPause * (1 << min(max(failures, 1) - 1, 20)), Limits.restartPauseMaximum)
     }
@@ -201,7 +203,7 @@ extension WorkloadSpec.Restart {
 
 extension Limits {
     package static let workloadProgramsMaximum = 32
-    /// The time that the remaining programs get to exit once the workload ends.
+    /// The time that the remaining programs get to exit once the workload is stopping.
     package static let programsEndingDuration = MonotonicTime.Duration.seconds(10)
 }
 
@@ -220,7 +222,7 @@ extension ProgramStatus {
         ).encoded()
     }
 
-    /// Nil if the bytes aren't a list of statuses.
+    /// Decodes a list of statuses. Returns nil if the bytes are invalid.
     package static func read(_ bytes: [UInt8]) -> [ProgramStatus]? {
         try? CBOR(canonical: bytes).asArray?.map { item in
             let fields = try CBORFields(array: item, count: 6)

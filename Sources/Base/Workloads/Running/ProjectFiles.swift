@@ -1,19 +1,19 @@
-// The files of a project that the domain keeps beside its orders. A spec names each archive of them by its SHA-256.
+// The project files that the domain stores alongside its deployment orders. A spec refers to each archive by its SHA-256.
 //
 //   STATE/projects/DIGEST         an archive (`FileArchive`)
-//                 /DIGEST.tree    the files of a directory's archive, which a workload mounts
+//                 /DIGEST.tree    the unpacked files of a directory's archive, which a workload mounts
 
 import Identity
 import Primitives
 
-/// A read-only directory of a project, as it was applied.
+/// An archived read-only directory of a project, as it was when the project was applied.
 package struct ProjectDirectory: Hashable, Sendable {
     package var digest: String
-    /// The applying host, which mounts the directory itself in place of the archive.
+    /// The host on which the project was applied, which mounts the original directory instead of the archive.
     package var host: String
-    /// The directory's whole path on that host.
+    /// The directory's absolute path on `host`.
     package var path: String
-    /// The same below the project's directory; empty for that directory itself.
+    /// The directory's path relative to the project's directory; empty for the project's directory itself.
     package var relativePath: String
 
     package init(digest: String, host: String, path: String, relativePath: String) {
@@ -29,16 +29,16 @@ package struct ProjectDirectory: Hashable, Sendable {
         let fields = try CBORFields(array: item, of: "project directory", atLeast: 4)
         try self.init(
             digest: fields.text(0), host: fields.text(1), path: fields.text(2), relativePath: fields.text(3))
-        // Both become parts of paths.
+        // Validate the digest and the relative path, because both become parts of paths.
         try fields.require(
             digest.isArchiveDigest && (relativePath.isEmpty || relativePath.isPlainRelativePath))
     }
 }
 
-/// The files that `mesh apply` has read, for `mesh config export`.
+/// The archive of the files that `mesh apply` has read, for `mesh config export`.
 package struct AppliedSource: Hashable, Sendable {
     package var digest: String
-    /// The applying host; empty if it was in no domain.
+    /// The host on which the files were applied; empty if it wasn't in a domain.
     package var host: String
     package var time: WallTime
 
@@ -48,7 +48,7 @@ package struct AppliedSource: Hashable, Sendable {
         self.time = time
     }
 
-    /// The files that were applied last, by namespace.
+    /// Returns the most recently applied files of each namespace.
     package static func latest(of specs: [WorkloadSpec]) -> [String: AppliedSource] {
         Dictionary(specs.compactMap { spec in spec.appliedSource.map { (spec.workload.namespace, $0) } }) {
             $0.time < $1.time ? $1 : $0
@@ -77,7 +77,7 @@ extension MeshPaths {
 extension String {
     package var isArchiveDigest: Bool { ImageName.isDigest("sha256:" + self) }
 
-    /// Whether the path names something below a directory, without `.` and `..`.
+    /// Whether this is a relative path without empty, `.` or `..` components.
     package var isPlainRelativePath: Bool {
         !utf8.contains(0)
             && utf8.split(separator: UInt8(ascii: "/"), omittingEmptySubsequences: false).allSatisfy {

@@ -1,4 +1,4 @@
-// `ready:`: how a runner finds out whether callers are to find a program. Pure.
+// The `ready` key: how a runner determines whether callers should be able to reach a program. Performs no I/O.
 
 import Primitives
 
@@ -22,7 +22,7 @@ package enum Readiness: Hashable, Sendable {
 }
 
 extension ConfigurationGrammar {
-    /// `health`, or a check as that has it; nil for `none`.
+    /// Parses `health`, `programs`, or a check in the syntax of the `health` key. Returns nil for `none`.
     package static func readiness(_ text: String) throws(ConfigurationError) -> Readiness? {
         if ["health", "healthy"].contains(text.lowercased()) { return .healthy }
         if text.lowercased() == "programs" { return .programs }

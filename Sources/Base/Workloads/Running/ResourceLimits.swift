@@ -3,9 +3,9 @@
 import Primitives
 
 package struct ResourceLimits: Hashable, Sendable {
-    /// In bytes; here and below 0 stands for no limit.
+    /// The memory limit in bytes. For this and the other limits, 0 means unlimited.
     package var memory: UInt64 = 0
-    /// In thousandths of a processor.
+    /// The CPU limit, in thousandths of a processor.
     package var processors: UInt64 = 0
     package var processes: UInt64 = 0
 
@@ -13,7 +13,7 @@ package struct ResourceLimits: Hashable, Sendable {
 
     package var isSet: Bool { self != ResourceLimits() }
 
-    /// The limited resources, as the config file names them.
+    /// The config names of the resources that have a limit.
     package var names: [String] {
         [("memory", memory), ("processors", processors), ("processes", processes)].filter { $0.1 > 0 }
             .map(\.0)
@@ -39,10 +39,10 @@ package struct ResourceLimits: Hashable, Sendable {
         ResourceLimits.exceeded + " of \(ResourceLimits.size(memory)) of memory"
     }
 
-    /// The prefix of that message. A launch prints the message last, and its runner recognizes it by this prefix.
+    /// The prefix of the `exceededMemory` message. A launch prints the message last, and its runner recognizes it by this prefix.
     package static let exceeded = "exceeded its limit"
 
-    /// `64 MiB`, in the largest unit that is exact.
+    /// Formats a size in the largest unit that represents it exactly, such as `64 MiB`.
     package static func size(_ bytes: UInt64) -> String {
         for (shift, name) in [(40, "TiB"), (30, "GiB"), (20, "MiB"), (10, "KiB")] as [(UInt64, String)]
         where bytes > 0 && bytes & (1 << shift - 1) == 0 {
@@ -53,7 +53,7 @@ package struct ResourceLimits: Hashable, Sendable {
 }
 
 extension ConfigurationGrammar {
-    /// `memory=512MiB`, `processors=0.5` or `processes=100`, by docker's and Kubernetes' words, too.
+    /// Parses `memory=512MiB`, `processors=0.5` or `processes=100`. Docker's and Kubernetes' names for these are accepted too.
     package static func limit(_ text: String, into limits: inout ResourceLimits) throws(ConfigurationError) {
         let fix = "write {memory: 512MiB, processors: 0.5, processes: 100}"
         let parts = text.split(separator: "=", maxSplits: 1).map(String.init)
@@ -106,11 +106,11 @@ extension ConfigurationGrammar {
 }
 
 extension Limits {
-    /// The same minimum as docker's.
+    /// The lowest allowed memory limit, which is the same as Docker's.
     package static let memoryLimitMinimum: UInt64 = 6 << 20
-    /// The kernel counts in periods of 100 ms, of which 1 ms is the least.
+    /// The lowest allowed CPU limit, in thousandths: the kernel's minimum quota of 1 ms per period of 100 ms.
     package static let processorLimitMinimum: UInt64 = 10
-    /// As many processes as Linux can have.
+    /// The highest allowed process limit, which is the most processes that Linux supports.
     package static let processLimitMaximum: UInt64 = 1 << 22
 }
 

@@ -1,9 +1,9 @@
-// `schedule:`: when a workload is started. Pure: a zone's UTC offset is an argument.
+// The `schedule` key: when a workload is started. Performs no I/O: a time zone's UTC offset is passed in.
 //
 // Theory of operation
 //
-//   A time of day that comes twice, since clocks are set back, counts once; a time that is skipped, since they are set forward,
-//   comes at the change. Lines for every hour follow elapsed time, so neither case affects them.
+//   A local time that occurs twice because clocks are set back triggers once. A time that is skipped because they are set forward
+//   triggers at the clock change. Expressions that match every hour follow elapsed time, so neither case affects them.
 
 import Primitives
 
@@ -13,33 +13,33 @@ package struct Schedule: Hashable, Sendable {
         case every(MonotonicTime.Duration)
     }
 
-    /// How a scheduled start is handled while the program still runs.
+    /// How a scheduled start is handled while the previous run is still active.
     package enum Overlap: String, Sendable, CaseIterable {
         /// The start is skipped.
         case forbid
-        /// A further run starts beside the current one.
+        /// Another run starts alongside the current one.
         case allow
-        /// The current run is ended first.
+        /// The current run is stopped first.
         case replace
     }
 
-    /// As it was written; empty where there is none, and the program just runs.
+    /// The schedule as it was written; empty if there is none, and the program runs continuously.
     package private(set) var text = ""
     package private(set) var times: Times?
-    /// `Europe/Berlin`; nil for the host's own.
+    /// The time zone, such as `Europe/Berlin`; nil for the host's own.
     package var zone: String?
     package var overlap = Overlap.forbid
-    /// How late a missed start may be made up for; nil for no limit.
+    /// How late a missed start may still be performed; nil for no limit.
     package var lateness: MonotonicTime.Duration?
 
     package init() {}
 
     package var isSet: Bool { times != nil }
 
-    /// Seconds by which a zone's clocks are ahead of UTC at a moment, which is in seconds since 1970.
+    /// Returns a time zone's offset from UTC in seconds, at a moment that is given in seconds since 1970.
     package typealias ZoneOffset = (_ zone: String?, _ moment: Int64) -> Int64
 
-    /// The first time after this one; nil where there is none.
+    /// Returns the first scheduled time after `time`, or nil if there is none.
     package func next(after time: WallTime, _ offset: ZoneOffset) -> WallTime? {
         switch times {
         case nil: return nil
@@ -49,10 +49,10 @@ package struct Schedule: Hashable, Sendable {
         }
     }
 
-    /// The delay that is always allowed for a start.
+    /// The minimum tolerance for a late start, which applies even if `lateness` is shorter.
     private static let moment = MonotonicTime.Duration.seconds(30)
 
-    /// Whether a time has come since `last` that is still to be followed.
+    /// Returns whether a scheduled time has passed since `last`, and it isn't too late to start for it.
     package func isDue(since last: WallTime, at now: WallTime, _ offset: ZoneOffset) -> Bool {
         let begin = lateness.map { max(last, now - max($0, Schedule.moment)) } ?? last
         return next(after: begin, offset).map { $0 <= now } ?? false
@@ -63,7 +63,7 @@ package struct Schedule: Hashable, Sendable {
 
 extension Schedule {
     private static let day: Int64 = 86_400
-    /// The largest clock change, except where a place moves across the date line.
+    /// The largest clock change, in seconds, except when a place moves across the date line.
     private static let change: Int64 = 3 * 3_600
 
     private static func next(
@@ -87,7 +87,8 @@ extension Schedule {
         return nil
     }
 
-    /// When the local clocks show this time. Unless `isHourly`, a repeated time counts once, and a skipped one at the change.
+    /// Returns the UTC times at which local clocks show the time `place`. Unless `isHourly`, a repeated time counts once, and a
+    /// skipped one maps to the clock change.
     private static func moments(_ place: Int64, isHourly: Bool, _ offset: (Int64) -> Int64) -> [Int64] {
         let before = offset(place - day)
         let after = offset(place + day)
@@ -105,20 +106,20 @@ extension Schedule {
     }
 }
 
-// MARK: - Text
+// MARK: - Parsing and printing
 
 extension Schedule {
     /// Parses one value of the key: `*/5 * * * *` alone, or `at=…`, `zone=…`, `overlap=…`, `late=…`.
     ///
-    /// - Parameter key: only `schedule` has `overlap`.
+    /// - Parameter key: the config key's name. Only `schedule` supports `overlap`.
     package mutating func read(_ given: String, of key: String = "schedule") throws(ConfigurationError) {
-        // Undo word processors' no-break spaces and dashes.
+        // Replace the no-break spaces and dashes that word processors insert.
         let text = String(given.map { $0 == "\u{A0}" ? " " : $0 == "–" ? "-" : $0 })
         let parts = text.split(separator: "=", maxSplits: 1).map(String.init)
         guard parts.count == 2 else { return try take(text) }
         switch parts[0].lowercased().filter({ $0 != "-" && $0 != "_" }) {
         case "at", "cron", "schedule": try take(parts[1])
-        // Some crons take the zone in front of the line.
+        // Accept a time zone in front of the expression, as some cron implementations do.
         case "crontz", "tz":
             let words = parts[1].split(separator: " ", maxSplits: 1).map(String.init)
             zone = try ConfigurationGrammar.timeZone(words[0])
@@ -161,7 +162,7 @@ extension Schedule {
         self.text = text
     }
 
-    /// As a config file has it.
+    /// The schedule as written in a config file.
     var value: ConfigurationValue {
         var fields: [(name: String, value: ConfigurationValue)] = [("at", .text(text))]
         if let zone { fields.append(("zone", .text(zone))) }

@@ -1,17 +1,17 @@
-// A site whose guard can't be followed is closed: it answers 403, so that no wider site takes its requests.
+// Closed sites. A site whose access control can't be enforced answers 403 to everybody, so that no broader site receives its requests.
 
 import Primitives
 
 extension Site {
-    /// No client has this address. Hosts of earlier releases know `from`, and so keep such a site closed, too.
+    /// A network that matches no client. Hosts of earlier releases support `from`, and so keep such a site closed too.
     private static let nobody = try! IPNetwork(parsing: "0.0.0.0/32")
 
-    /// Whether it keeps some clients out.
+    /// Whether the site restricts access, by client network, password or login.
     package var isGuarded: Bool { !from.isEmpty || !passwords.isEmpty || !login.isEmpty }
 
     package var isClosed: Bool { from == [Site.nobody] }
 
-    /// The same names and path, open to nobody.
+    /// A site with the same names and path that rejects all clients.
     package var closed: Site {
         var site = Site()
         site.names = names

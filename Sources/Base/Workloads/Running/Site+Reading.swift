@@ -1,4 +1,5 @@
-// The keys of an entry of `site:`. Their values go into Caddy's config and lego's command, so each has a narrow alphabet.
+// Parses the keys of a `site` entry. Their values go into Caddy's config and the command line of lego (the ACME client), so each
+// allows only a restricted set of characters.
 
 import Primitives
 
@@ -10,12 +11,12 @@ extension Site {
     ]
     private static let lists = ["name", "from", "password", "allow"]
 
-    /// A mapping as the one text that the table of keys reads.
+    /// Encodes a mapping as a single NUL-separated string, because the table of config keys parses only strings.
     package static func text(of fields: [(key: String, text: String)]) -> String {
         fields.map { "\0\($0.key)\0\($0.text)" }.joined()
     }
 
-    /// `app.example.com`, `example.com/api`, `http://app.lan`, or the result of `text(of:)`.
+    /// Parses `app.example.com`, `example.com/api`, `http://app.lan`, or the result of `text(of:)`.
     package init(parsing text: String) throws(ConfigurationError) {
         let parts = text.unicodeScalars.split(separator: "\0", omittingEmptySubsequences: false).map {
             String($0)
@@ -50,7 +51,7 @@ extension Site {
         if let error = contradiction { throw error }
     }
 
-    /// - Returns: the path behind the name.
+    /// Adds one of the site's names, and returns the path that follows the name in `text`.
     private mutating func addName(_ text: String) throws(ConfigurationError) -> String {
         var rest = text[...]
         if rest.lowercased().hasPrefix("https://") {
@@ -141,7 +142,7 @@ extension Site {
                     || text.hasPrefix("https://") && Site.isPlain(text, "/-._~:[]%"),
                 "write own, none, or the https:// address of an ACME directory")
         case "dns":
-            // These two would run a program of the host, or wait for a terminal.
+            // Reject the providers `exec` and `manual`, which would run a program on the host or wait for a terminal.
             dns = try checked(
                 Site.isPlain(text, "-") && !["exec", "manual"].contains(text),
                 "use a provider that lego dnshelp lists, other than exec and manual")
@@ -153,7 +154,8 @@ extension Site {
         }
     }
 
-    /// lego runs outside the mesh, so a variable must not lead it to files or programs of the host.
+    /// Validates the name of an environment variable for lego. lego runs outside the mesh, so a variable must not point it to the
+    /// host's files or programs.
     private static func variable(_ key: String) throws(ConfigurationError) -> String {
         guard isPlain(key, "_"), key == key.uppercased(), key.contains("_") else {
             throw ConfigurationError("a site has no key \(key)", fix: "use \(keys.joined(separator: ", "))")

@@ -1,57 +1,59 @@
-// An entry of `site:`: names by which browsers reach a workload on every host. A change of it restarts nothing.
+// An entry of `site`: the names at which browsers reach a workload on every host. Changing it doesn't restart the workload.
 
 import Identity
 import Primitives
 
 package struct Site: Hashable, Sendable {
-    /// The source of its certificates.
+    /// The source of a site's TLS certificates.
     package enum Issuer: Hashable, Sendable {
-        /// Plain HTTP.
+        /// No certificate: the site uses plain HTTP.
         case none
-        /// Files of the user's.
+        /// Certificate files that the user provides.
         case files
-        /// The domain's own authority.
+        /// The domain's own certificate authority.
         case own
-        /// The directory of an ACME server.
+        /// An ACME server, identified by its directory URL.
         case acme(String)
     }
 
-    /// In lower case. `*.example.com` matches one label; `*` matches every name, by plain HTTP.
+    /// The site's host names, in lower case. `*.example.com` matches one label, and `*` matches every name over plain HTTP.
     package var names: [String] = []
-    /// Those written with `http://`, where others aren't. `byScheme` gives them a site of their own before any order has them.
+    /// The names written with `http://`, if other names aren't. `byScheme` moves them to a separate site before a deployment
+    /// order is created.
     package var plainNames: Set<String> = []
-    /// Without a last slash; empty for the whole site.
+    /// The path prefix, without a trailing slash; empty for the whole site.
     package var path = ""
-    /// Whether the path matches itself alone, and nothing below it.
+    /// Whether the path matches only itself, and nothing below it.
     package var isExact = false
-    /// Whether the path is removed before the program sees a request.
+    /// Whether the path prefix is removed before the program sees a request.
     package var strips = false
-    /// The program's port. `mesh apply` fills it in where the file names none.
+    /// The program's port. `mesh apply` fills it in if the config doesn't specify one.
     package var port: UInt16?
-    /// Whether connections to the program are used for several requests.
+    /// Whether connections to the program are reused for several requests.
     package var keepsAlive = false
-    /// The ports of the hosts.
+    /// The host ports on which the site is served.
     package var httpPort: UInt16 = 80
     package var httpsPort: UInt16 = 443
 
     package var from: [IPNetwork] = []
-    /// `USER:PASSWORD`. An order has bcrypt hashes in place of the passwords.
+    /// The credentials, each as `USER:PASSWORD`. A deployment order has bcrypt hashes instead of the passwords.
     package var passwords: [String] = []
-    /// `WORKLOAD:PORT` of an oauth2-proxy.
+    /// The oauth2-proxy that authenticates clients, as `WORKLOAD:PORT`; empty for none.
     package var login = ""
-    /// Mail addresses that the login lets in; empty for all that it knows.
+    /// The email addresses that the login admits; empty for every authenticated user.
     package var allowed: [String] = []
 
-    /// `own`, `none` or an ACME directory; empty to decide by each name.
+    /// The certificate authority: `own`, `none` or an ACME directory URL. If empty, it is chosen for each name.
     package var authority = ""
     package var email = ""
-    /// A DNS provider of lego's, its variables, and the name server at which its records are looked for.
+    /// The settings for DNS challenges: lego's DNS provider, its environment variables, and the name server at which its records
+    /// are checked.
     package var dns = ""
     package var variables: [String: String] = [:]
     package var resolver = ""
-    /// Paths as the file has them, by the keys `certificate`, `key` and `trust`.
+    /// The paths given in the config for the keys `certificate`, `key` and `trust`.
     package var files: [String: String] = [:]
-    /// The content of those files. `mesh` sets it, never a file.
+    /// The contents of `files`. Set by `mesh`, never by a config file.
     package var contents: [String: String] = [:]
 
     package init() {}
@@ -75,7 +77,7 @@ package struct Site: Hashable, Sendable {
         }
     }
 
-    /// A site for the names with HTTPS, and one with the same guards for those without.
+    /// This site split into one site for its HTTPS names, and one with the same access control for its plain HTTP names.
     package var byScheme: [Site] {
         guard !plainNames.isEmpty else { return [self] }
         var secure: Site = self
@@ -89,7 +91,7 @@ package struct Site: Hashable, Sendable {
         return [secure, plain]
     }
 
-    /// The workload and port of `login`.
+    /// Returns the workload and port that `login` names.
     package func loginCall(in namespace: String) -> WorkloadConfiguration.Call? {
         let parts = login.split(separator: ":").map(String.init)
         guard parts.count == 2, let port = UInt16(parts[1]), port > 0 else { return nil }
@@ -103,14 +105,14 @@ package struct Site: Hashable, Sendable {
 }
 
 extension WorkloadName {
-    /// The web server of a host's sites.
+    /// The system workload that runs the web server for a host's sites.
     package static let sites = try! WorkloadName(namespace: "mesh", name: "sites")
 }
 
 // MARK: - Writing
 
 extension Site {
-    /// All that differs from the defaults, as `init(fields:)` reads it.
+    /// The settings that differ from their defaults, in the form that `init(fields:)` reads.
     package var fields: [(key: String, text: String)] {
         let single = [
             ("path", path), ("exact", isExact ? "true" : ""), ("strip", strips ? "true" : ""),
@@ -128,7 +130,7 @@ extension Site {
         return all
     }
 
-    /// As a config file has it.
+    /// The site as written in a config file.
     var value: ConfigurationValue {
         var members: [(name: String, texts: [ConfigurationValue])] = []
         for (key, text) in fields {
@@ -145,7 +147,7 @@ extension Site {
         ])
     }
 
-    /// Nil for a site with a key of a later version: that key might keep outside clients out.
+    /// Decodes a site. Returns nil if it has a key from a later version, because that key might restrict access.
     package init?(_ item: CBOR) {
         guard let parts = try? CBORFields(array: item), let members = parts[1]?.asMembers else { return nil }
         try? self.init(

@@ -5,7 +5,7 @@ import Primitives
 
 package struct Slot: Hashable, Comparable, Sendable, CustomStringConvertible {
     package var workload: WorkloadName
-    /// From 0 on.
+    /// The instance's number, starting from 0.
     package var number: UInt32
 
     package init(_ workload: WorkloadName, _ number: UInt32 = 0) {
@@ -13,7 +13,7 @@ package struct Slot: Hashable, Comparable, Sendable, CustomStringConvertible {
         self.number = number
     }
 
-    /// `shop/web`, `shop/web.2`, `shop/web.3`.
+    /// The instance's display name: `shop/web`, `shop/web.2`, `shop/web.3`.
     package var description: String { number == 0 ? "\(workload)" : "\(workload).\(UInt64(number) + 1)" }
 
     package static func < (left: Slot, right: Slot) -> Bool {

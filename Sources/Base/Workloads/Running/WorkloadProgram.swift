@@ -1,10 +1,10 @@
-// An entry of `programs:`: its command, its image, and the programs that it waits for. Pure.
+// An entry of `programs`: its command, its image, and the programs that it waits for. Performs no I/O.
 
 import Identity
 import Primitives
 
 package struct WorkloadProgram: Hashable, Sendable {
-    /// Another program of the workload that has to be first: begun, or ended with exit code 0.
+    /// A dependency on another program of the workload, which must first have started, or have exited with code 0.
     package struct Need: Hashable, Sendable {
         package var name: String
         package var isCompleted: Bool
@@ -16,23 +16,23 @@ package struct WorkloadProgram: Hashable, Sendable {
     }
 
     package var name: String
-    /// Empty for the image's command.
+    /// The command and its arguments; empty for the image's default command.
     package var command: [String]
-    /// `NAME=value`, beside the workload's own.
+    /// Environment variables in addition to the workload's, each as `NAME=value`.
     package var environment: [String] = []
-    /// Relative to the workload's working directory; nil for that directory.
+    /// The working directory, relative to the workload's; nil to use the workload's.
     package var directory: String?
     package var restart = WorkloadSpec.Restart.always
     /// The program's own image settings. Without an image name, it uses the workload's files.
     @Boxed package var image = ImageSettings()
-    /// A user of the program's own image.
+    /// The user in the program's own image that it runs as.
     package var user = WorkloadConfiguration.User.automatic
     package var needs: [Need] = []
-    /// The program only supports the others, and ends with them.
+    /// Whether the program only supports the others, and stops when they exit.
     package var isHelper = false
-    /// Where it fails, this program alone is started again.
+    /// The program's health check. If it fails, only this program is restarted.
     package var health: HealthCheck?
-    /// Until this check passes, callers don't find the workload.
+    /// The program's readiness check. Callers can't reach the workload until it passes.
     package var readiness: HealthCheck?
 
     package init(name: String, command: [String]) {
@@ -44,7 +44,7 @@ package struct WorkloadProgram: Hashable, Sendable {
 }
 
 extension WorkloadConfiguration {
-    /// The configuration with this program as the only one, and its image as the workload's.
+    /// Returns the configuration with `program` as its only program, and that program's image as the workload's.
     package func alone(_ program: WorkloadProgram) -> WorkloadConfiguration {
         var own = self
         own.image = program.image
@@ -58,7 +58,7 @@ extension WorkloadConfiguration {
         return own
     }
 
-    /// The program whose files are the workload's, where all have images and the workload itself names none.
+    /// The first program, whose image provides the workload's files, if every program has an image and the workload itself has none.
     package var leader: WorkloadProgram? {
         image.name.isEmpty && programs.allSatisfy(\.hasImage) ? programs.first : nil
     }
@@ -106,10 +106,10 @@ extension WorkloadProgram {
     }
 }
 
-// MARK: - Text
+// MARK: - Parsing and printing
 
 extension WorkloadProgram.Need {
-    /// `proxy`, or `migrate:completed`.
+    /// Parses `proxy` or `migrate:completed`.
     package init(parsing text: String) throws(ConfigurationError) {
         let parts = text.split(separator: ":", omittingEmptySubsequences: false).map(String.init)
         guard parts.count == 1 || parts.count == 2 && ["started", "completed"].contains(parts[1]) else {
@@ -124,12 +124,12 @@ extension WorkloadProgram.Need {
 }
 
 extension WorkloadProgram {
-    /// The image keys that a single program can have, as a workload does.
+    /// The workload's image-related config keys that can also be set for a single program.
     package static let imageKeys = [
         "image", "entrypoint", "user", "volumes", "devices", "capabilities", "read-only", "stop-signal",
     ]
 
-    /// As a config file has it.
+    /// The program as written in a config file.
     var value: ConfigurationValue {
         var fields: [(name: String, value: ConfigurationValue)] = []
         if !command.isEmpty { fields.append(("command", .list(command.map { .text($0) }))) }
@@ -155,7 +155,7 @@ extension WorkloadProgram {
 }
 
 extension ConfigurationGrammar {
-    /// `worker: python3 worker.py`, as a line of a Procfile. A command with shell syntax runs in a shell.
+    /// Parses a program in the form of a Procfile line: `worker: python3 worker.py`. A command with shell syntax runs in a shell.
     static func program(_ text: String) throws(ConfigurationError) -> WorkloadProgram {
         guard let colon = text.firstIndex(of: ":") else {
             throw ConfigurationError("\"\(text)\" has no program name", fix: "write NAME: COMMAND")

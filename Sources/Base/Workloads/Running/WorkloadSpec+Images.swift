@@ -3,8 +3,8 @@
 extension WorkloadSpec {
     private static let appliedName = "MESH_IMAGE_APPLIED"
 
-    /// The digests of the spec's images when it was applied; a different digest is a change. Older runners pass them on as a
-    /// variable, which programs of images don't see.
+    /// The digests of the spec's images when it was applied; a different digest counts as a change. Older runners pass them on as
+    /// an environment variable, which programs in images don't see.
     package var images: ImageDigests {
         get {
             for name in [WorkloadSpec.appliedName, MeshPaths.orderedImageName] {
@@ -20,7 +20,7 @@ extension WorkloadSpec {
         }
     }
 
-    /// Counts the times that `--force-recreate` has discarded the changes to the image's files.
+    /// The number of times that `--force-recreate` has discarded the changes to the image's files.
     package var filesGeneration: UInt64 {
         get {
             let prefix: String = MeshPaths.filesGenerationName + "="
@@ -33,27 +33,27 @@ extension WorkloadSpec {
         }
     }
 
-    /// The environment without the images' digests.
+    /// The environment without the variables that hold the images' digests.
     package var ownEnvironment: [String] {
         environment.filter {
             !$0.hasPrefix(WorkloadSpec.appliedName + "=") && !$0.hasPrefix(MeshPaths.orderedImageName + "=")
         }
     }
 
-    /// Pins the digests: each host then runs these images, and no other ones of their names.
+    /// Pins the images' digests, so that each host runs exactly these images rather than others with the same names.
     package mutating func orderImages() {
         let images = images
         if !images.isEmpty { environment = ownEnvironment + ["\(MeshPaths.orderedImageName)=\(images.text)"] }
     }
 
-    /// The names of the config's images; empty in specs that have the text alone.
+    /// The names of the config's images; empty for specs that have only the config's text, without its compiled form.
     package var imageNames: [ImageName] {
         (typed?.images ?? []).compactMap { try? ImageName(parsing: $0.name) }
     }
 }
 
 extension WorkloadConfiguration {
-    /// Whether the directory in which the launch begins has a meaning. For programs of images only relative binds give it one.
+    /// Whether the launch's working directory matters. For programs in images, it matters only for relative bind mounts.
     package var dependsOnDirectory: Bool {
         images.isEmpty || programs.contains { !$0.hasImage }
             || images.flatMap(\.volumes).contains { volume in

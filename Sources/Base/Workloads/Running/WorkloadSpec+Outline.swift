@@ -1,4 +1,5 @@
-// The part of a spec that every host of a domain may know, and the salt that keeps its version from telling the rest.
+// A spec's outline (the part that every host of a domain may read), and the salt that keeps the spec's version hash from
+// revealing the rest.
 
 import Primitives
 
@@ -6,10 +7,11 @@ extension WorkloadSpec {
     private static let outlineText = Array("sealed".utf8)
     private static let saltPrefix = Array("# salt ".utf8)
 
-    /// Nothing can be started by an outline.
+    /// Whether this is only the public outline of an encrypted spec. An outline can't be used to start anything.
     package var isOutline: Bool { configuration == WorkloadSpec.outlineText }
 
-    /// Only the fields that are named here: a new one is sealed unless it is added.
+    /// Returns the part of the spec that every host may read. Only the fields listed here are included, so a new field stays
+    /// encrypted unless it is added.
     package func outline(version: UInt64) -> WorkloadSpec {
         var open = WorkloadSpec(
             workload: workload, configuration: WorkloadSpec.outlineText, source: source, directory: "/")
@@ -34,7 +36,7 @@ extension WorkloadSpec {
         open.placement.claims = placement.claims
         open.placement.data.backup = nil
         open.placement.data.exceptions = DataSettings.Exceptions()
-        // The host that keeps the backups needn't be one that may run the workload.
+        // Include the backup destination, because the host that stores the backups may not be allowed to run the workload.
         if let backup = placement.data.backup, backup.host != nil {
             var kept = BackupSettings()
             kept.repository = backup.repository
@@ -44,15 +46,15 @@ extension WorkloadSpec {
         return open
     }
 
-    /// The config's last line, where that is a salt. Every host sees the version, a hash, and could test guesses of a password
-    /// against it. The salt stands in the config's text since earlier releases hash that, too.
+    /// The config's last line if it is a salt; otherwise empty. Every host sees the spec's version, a hash, and without a salt
+    /// could test password guesses against it. The salt is part of the config's text, because earlier releases hash that too.
     package var saltLine: [UInt8] {
         let start = configuration.dropLast().lastIndex(of: UInt8(ascii: "\n")).map { $0 + 1 } ?? 0
         return configuration[start...].starts(with: WorkloadSpec.saltPrefix)
             ? Array(configuration[start...]) : []
     }
 
-    /// - Parameter salt: 16 random bytes or more.
+    /// Appends a salt line to the config's text. `salt` must be at least 16 random bytes.
     package mutating func addSalt(_ salt: [UInt8]) {
         configuration += WorkloadSpec.saltPrefix + Array("\(salt.hex)\n".utf8)
     }

@@ -1,15 +1,16 @@
-// The two versions of a spec.
+// The two version numbers of a spec.
 //
-// Hosts name the spec that an instance follows by its `version`, which every release computes alike. A new version needs a
-// new start only if its `launchVersion` differs, too. Otherwise running instances take it over.
+// Hosts identify an instance's spec by its `version`, which every release computes identically. A new version requires a restart
+// only if its `launchVersion` differs too. Otherwise running instances adopt it.
 
 import Identity
 import Primitives
 
 extension WorkloadSpec {
-    /// A hash of all that a host runs by. Its content is fixed: hosts of every release have to come to the same number.
+    /// Returns a hash of the fields that determine how a host runs the workload. The hashed content must never change, because
+    /// hosts of every release have to compute the same number.
     ///
-    /// - Parameter turn: counts `mesh restart`.
+    /// - Parameter turn: the number of times that `mesh restart` was run.
     package func version(turn: UInt64) -> UInt64 {
         if isOutline { return statedLaunchVersion ?? 0 }
         var spec = self
@@ -35,20 +36,20 @@ extension WorkloadSpec {
         return CBOR.array([.bytes(spec.encoded()), .unsigned(turn)]).shortHash
     }
 
-    /// Equal for all specs that one running program can follow. `mesh` derives it from the canonical form, and passes it on
-    /// for as long as changes need no new start.
+    /// A version that is equal for all specs that a running program can switch between without a restart. `mesh` derives it from
+    /// the canonical form, and carries it over as long as changes need no restart.
     package var launchVersion: UInt64 { statedLaunchVersion ?? version(turn: 0) }
 
-    /// The typed config; nil in specs that an earlier release kept on one host, which have the text alone.
+    /// The decoded configuration; nil for specs that an earlier release stored for a single host, which have only the config's text.
     package var typed: WorkloadConfiguration? { try? WorkloadConfiguration(canonical: compiled) }
 
-    /// The typed config without `accepts` and `calls`. Those list a whole network, so they take most of the time to read.
+    /// The decoded configuration without `accepts` and `calls`, which may list a whole network and so take most of the decoding time.
     package var typedWithoutPeers: WorkloadConfiguration? {
         try? WorkloadConfiguration(canonical: compiled, withPeers: false)
     }
 }
 
 extension CBOR {
-    /// The first 64 bits of the SHA-256 of its encoding.
+    /// The first 64 bits of the SHA-256 hash of the item's encoding.
     package var shortHash: UInt64 { SHA256.hash(encoded()).prefix(8).reduce(0) { $0 << 8 | UInt64($1) } }
 }
