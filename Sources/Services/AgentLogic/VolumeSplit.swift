@@ -1,16 +1,16 @@
-// A volume whose services have different homes, and so write to different data under one name.
+// A volume whose services have different home hosts, and so write to different data under one name.
 //
-// Earlier releases made such splits, and two managers that apply at the same moment still can. Both halves keep running, and
-// only a person can say which data counts.
+// Earlier releases created such splits, and two managers that apply at the same moment still can. Both sides keep running, and
+// only a user can decide which data to keep.
 
 import Identity
 import Orders
 import Workloads
 
 package struct VolumeSplit: Equatable, Sendable {
-    /// As `NAMESPACE/NAME`.
+    /// The volume's name, as `NAMESPACE/NAME`.
     package let volume: String
-    /// The services that mount the volume, by their homes.
+    /// The services that mount the volume, keyed by their home host.
     package let users: [String: [WorkloadName]]
 
     package var hosts: [String] { users.keys.sorted() }
@@ -22,7 +22,7 @@ package struct VolumeSplit: Equatable, Sendable {
                 users[volume, default: [:]][work.home, default: []].append(work.workload)
             }
         }
-        // mesh writes the same content into a generated volume on each host.
+        // Ignore generated volumes, because mesh writes the same content into them on each host.
         return users.filter { volume, homes in
             homes.count > 1 && !GeneratedVolume.isName(String(volume.drop { $0 != "/" }.dropFirst()))
         }
@@ -31,8 +31,8 @@ package struct VolumeSplit: Equatable, Sendable {
 }
 
 extension VolumeView {
-    /// Whether this host may create a volume for an order of that epoch. If an order that is no older names another home for the
-    /// volume, a second volume of its name would result.
+    /// Returns whether this host may create a volume for an order of `epoch`. It may not if an order of the same or a later epoch
+    /// names another home host for the volume, because a second volume of that name would result.
     package func mayCreate(_ volume: String, in epoch: UInt64) -> Bool {
         !list.works.contains { work in
             !["", list.host].contains(work.home) && work.placement.data.epoch >= epoch

@@ -1,15 +1,15 @@
-// A host's knowledge of its domain's orders and statuses, and the decisions about homes that follow from it.
+// A host's view of its domain's orders and host statuses, and the decisions about volumes' home hosts that follow from it.
 
 import Identity
 import Orders
 import Placement
 import Workloads
 
-/// Another host's status, or this one's.
+/// A host's status and liveness, as seen from this host.
 package struct ViewedHost: Sendable {
     package let hostStatus: HostStatus
     package let isAlive: Bool
-    /// See `PlacedHost.silence`.
+    /// The seconds since the host's last heartbeat. See `PlacedHost.silence`.
     package let silence: UInt64?
     /// The workloads that the host was invited to run; empty if that isn't known.
     package let names: [IdentityPattern]
@@ -22,15 +22,15 @@ package struct ViewedHost: Sendable {
         self.names = names
     }
 
-    /// True unless the host is known not to be invited for the workload.
+    /// Returns true unless the host is known not to be invited to run the workload.
     package func mayRun(_ name: WorkloadName) -> Bool { names.isEmpty || names.contains { $0.matches(name) } }
 }
 
 package struct VolumeView {
     package let list: PlacedList
-    /// All hosts but those that were given up.
+    /// All hosts except those that were declared off or removed.
     package let hosts: [ViewedHost]
-    /// When each host was last seen, and the present time, in seconds since 1970.
+    /// When each host was last seen, and the current time, in seconds since 1970.
     private let seen: [String: Int]
     let now: Int
     private let former: [HostStatus]
@@ -38,7 +38,8 @@ package struct VolumeView {
     package init(_ list: PlacedList, hosts: [ViewedHost], seen: [String: Int], now: Int) {
         self.list = list
         self.hosts = hosts
-        // A node counts a host as present until their connection times out, long after the last heartbeat.
+        // Prefer the time of the last heartbeat, because a node considers a host present until their connection times out, which
+        // is much later.
         let heard: [(String, Int)] = hosts.compactMap { host in
             host.silence.map { (host.hostStatus.host, now - Int(clamping: $0)) }
         }
@@ -47,7 +48,7 @@ package struct VolumeView {
         former = list.formerStatuses
     }
 
-    /// The view of the other hosts once they have missed this one for a lease's time. No home has its lease renewed yet.
+    /// Returns the view that the other hosts would have after missing `lost` for the duration of a lease, before any lease is renewed.
     func without(_ lost: String) -> VolumeView {
         var list: PlacedList = self.list
         let terms: [(WorkloadName, LeaseTerm)] = list.works.filter { $0.placement.data.lease != nil }.map {
@@ -71,13 +72,14 @@ package struct VolumeView {
         hosts.first { $0.hostStatus.host == host }?.hostStatus
     }
 
-    /// The hosts that were declared off and are connected again. Such a host reports itself as cordoned once it has that order.
+    /// The hosts that were declared off and are connected again. Such a host reports itself as cordoned once it has received that
+    /// order.
     package var returnedHosts: [String] {
         former.filter { $0.duty == .cordoned && seen[$0.host].map { now - $0 <= 5 } == true }.map(\.host)
             .sorted()
     }
 
-    /// When a host's last known run began, also if it was given up since.
+    /// Returns the start time of a host's last known runner, even if the host has since been declared off.
     package func lastRun(of host: String) -> UInt64? {
         (status(of: host) ?? former.first { $0.host == host })?.begun
     }
@@ -86,9 +88,9 @@ package struct VolumeView {
         hosts.contains { $0.hostStatus.host == host && $0.isAlive }
     }
 
-    /// Copies of a workload's volumes, on hosts that are gone, too.
+    /// Returns the locations of these volumes and their copies, including those on lost hosts.
     ///
-    /// - Parameter home: where it has run last; the first of several that may be equally old.
+    /// - Parameter home: the host where the workload last ran, which ranks first among equally old data.
     package func copies(of volumes: [String], home: String) -> VolumeCopies {
         let users = list.works.filter { work in work.volumes.contains { volumes.contains($0) } }
         return VolumeCopies(
@@ -96,7 +98,7 @@ package struct VolumeView {
             now: now)
     }
 
-    /// The data from which the service goes on by itself without its home; nil where a person has to decide.
+    /// Returns the data from which the group can fail over automatically if its home host is lost, or nil if a user has to decide.
     package func successor(of group: VolumeGroup) -> VolumeCopies.Copy? {
         guard group.fixedMount == nil,
             let copy = copies(of: group.volumes, home: group.home).successor(of: group.home, isCopied: true),
@@ -106,14 +108,14 @@ package struct VolumeView {
         return copy
     }
 
-    /// The copy that `mesh volume restore` uses: the newest one that has the writes for which the home waits.
+    /// Returns the copy that `mesh volume restore` uses: the newest one that has the writes for which the home host is waiting.
     package func restorableCopy(of volumes: [String], home: String) -> VolumeCopies.Copy? {
         let held: [VolumeCopies.Copy] = copies(of: volumes, home: home).all.filter { $0.held != nil }
         return held.first { !isOnOtherBranch($0, of: volumes, home: home) } ?? held.first
     }
 
-    /// Whether the copy lacks writes for which the home waits. A home whose disk was set back or lost may have sent it, before it
-    /// met the host that has those writes.
+    /// Returns whether the copy lacks writes for which the home host is waiting. A home host whose disk was rolled back or lost
+    /// may have sent that copy before it contacted the host that has those writes.
     private func isOnOtherBranch(_ copy: VolumeCopies.Copy, of volumes: [String], home: String) -> Bool {
         volumes.contains { volume in
             guard let hold = status(of: home)?.details.lineages?[volume]?.hold,
@@ -125,15 +127,15 @@ package struct VolumeView {
         }
     }
 
-    /// The highest epoch of the group's orders, of its leases, and of its volumes and copies on any host.
+    /// Returns the highest epoch of the group's orders, of its leases, and of its volumes and copies on any host.
     package func highestEpoch(of group: VolumeGroup) -> UInt64 {
         let promised: [UInt64] = group.members.compactMap { list.lease(of: $0.spec.workload, hosts)?.epoch }
         let stored: UInt64 = VolumeGroup.highestEpoch(of: group.volumes, hosts.map(\.hostStatus) + former)
         return max(group.epoch, stored, promised.max() ?? 0)
     }
 
-    /// Whether an order of a later epoch has given one of this host's volumes another home. The order of a service that shares the
-    /// volume may be stale, and its program mustn't start before the repair.
+    /// Returns whether an order of a later epoch has moved one of this host's volumes to another home host. The order of a
+    /// service that shares the volume may then be stale, and its program must not start before that order is repaired.
     package func isHandedOver(_ volumes: [String], after epoch: UInt64) -> Bool {
         func id(of volume: String, on host: String) -> UInt64? {
             status(of: host)?.details.lineages?[volume]?.lineage?.id
@@ -161,7 +163,8 @@ package struct VolumeView {
         return false
     }
 
-    /// The hosts whose copies the home no longer renews. A recent copy may be the beginning of a move, and stays for now.
+    /// Returns the hosts whose copies the home host no longer updates. A copy less than ten minutes old is spared, because it may
+    /// be the start of a move.
     package func surplus(of group: VolumeGroup, besides served: [String]) -> [String] {
         let limit = UInt64(max(0, now - 600)) * 1_000
         return hosts.filter { host in
@@ -172,7 +175,7 @@ package struct VolumeView {
 }
 
 extension PlacedList {
-    /// Nil for a workload without `takeover`.
+    /// Returns the state of a workload's lease, or nil for a workload without `takeover`.
     package func lease(of name: WorkloadName, _ hosts: [ViewedHost]) -> LeaseView? {
         guard let work = works.first(where: { $0.workload == name }), let origin = work.placement.data.lease
         else {
@@ -189,10 +192,11 @@ extension PlacedList {
 }
 
 extension [ViewedHost] {
-    /// Whether fewer than half of them answer.
+    /// Whether fewer than half of the hosts are alive.
     package var isMinorityAlive: Bool { count(where: \.isAlive) * 2 < count }
 
-    /// Whether enough hosts answer. Two halves of a domain that don't hear each other must not both start a workload.
+    /// Whether a majority of the hosts is alive. A tie goes to the half with the first host by name, so that the two halves of a
+    /// partition can't both start a workload.
     package var isMajorityAlive: Bool {
         let living: [ViewedHost] = filter(\.isAlive)
         let first: String? = map(\.hostStatus.host).min()
@@ -200,10 +204,11 @@ extension [ViewedHost] {
             || living.count * 2 == count && living.contains { $0.hostStatus.host == first }
     }
 
-    /// The hosts of which a majority has to answer before these workloads get a first home: those that may run them.
+    /// Returns the hosts of which a majority must be alive before these workloads get their first home host: normally those that
+    /// may run them.
     ///
-    /// All hosts break a tie. They also count while an operator has an earlier release, which counts all of them, since the
-    /// two kinds of majority needn't overlap.
+    /// All hosts are used to break a tie. They are also used while an operator host runs an earlier release, which counts all
+    /// hosts, because the two kinds of majority needn't overlap.
     package func deciding(on names: [WorkloadName]) -> [ViewedHost] {
         let invited: [ViewedHost] = filter { names.allSatisfy($0.mayRun) }
         let hasEarlierOperator: Bool = contains { host in
@@ -215,7 +220,8 @@ extension [ViewedHost] {
 }
 
 extension PlacementOrder.Subject {
-    /// Keeps the lease of the last order, or begins one. Voters never grant one epoch to two homes.
+    /// Returns this order with the previous order's lease, or with a new one. A change of the home host increments the epoch,
+    /// because voters never grant one epoch to two hosts.
     ///
     /// - Parameter now: in milliseconds since 1970.
     package func continuingLease(of last: WorkloadSpec?, at now: UInt64) -> Self {

@@ -1,12 +1,12 @@
-// `mesh docker-api NAMESPACE DIRECTORY`: the reading part of docker's Engine API, for the containers of one project.
+// `mesh docker-api NAMESPACE DIRECTORY`: the read-only part of Docker's Engine API, for the containers of one project.
 //
 // Theory of operation
 //
 //   A launcher whose program has the socket starts this process at the first connection, with the listener as its standard
-//   input. The launcher names the namespace, so no request can choose another. The process ends after a minute without
-//   connections, or with the launcher. Only the routes below answer, and only to GET and HEAD.
+//   input. The launcher passes the namespace, so no request can choose another. The process exits after a minute without
+//   connections, or with the launcher. Only the routes below are served, and only for GET and HEAD.
 //
-//   This code has the rights of the host's user. A confined process turns the workload's bytes into a `DockerRequest` first.
+//   This code has the rights of the host's user. A sandboxed process first parses the workload's bytes into a `DockerRequest`.
 
 import CLinuxShims
 import Glibc
@@ -21,7 +21,7 @@ package struct DockerAPI {
     let project: DockerProject
     let usage = DomainUsage()
 
-    /// Clients of any version get the same answers.
+    /// The API version that is advertised. Clients of any version get the same responses.
     private static let version = "1.47"
     private static let headers = ["Api-Version: \(version)", "Ostype: linux", "Swarm: inactive"]
     static let connectionsMaximum = 128
@@ -29,7 +29,7 @@ package struct DockerAPI {
     package static func runIfNamed(_ words: [String]) {
         guard words.count == 3, words[0] == DockerName.serverSubcommand else { return }
         _ = mesh_close_range(3, .max)
-        // All that it has started ends with it.
+        // On SIGTERM, signal the whole process group if this process leads its session, so that its children exit too.
         signal(SIGTERM) { _ in
             signal(SIGTERM, SIG_DFL)
             kill(getsid(0) == getpid() ? 0 : getpid(), SIGTERM)
@@ -55,7 +55,7 @@ package struct DockerAPI {
         .json(.object(["message": .text(message)]), status)
     }
 
-    /// Nil where it has sent a stream.
+    /// Returns the response to a request, or nil if the response was already streamed to `connection`.
     func respond(to request: DockerRequest, _ connection: Int32) -> HTTPResponse? {
         guard request.isReading else {
             return DockerAPI.failure(

@@ -1,6 +1,6 @@
-// An instance of a service, in the terms of docker's Engine API. Pure.
+// An instance of a service, presented as a container of Docker's Engine API. Does no I/O.
 //
-// Variables, a command's arguments and mounts are not part of it, so no answer can show them: they may hold secrets.
+// Environment variables, command arguments and mounts are omitted so that no response can show them, because they may contain secrets.
 
 import HostSupport
 import Identity
@@ -14,24 +14,24 @@ struct DockerContainer: Equatable {
     let slot: Slot
     var state = State.created
     var health: ManagedWorkload.Health.State?
-    /// Nil for the local host.
+    /// The host on which the instance runs; nil for the local host.
     var host: String?
-    /// On this host the launcher's process id; on another one the version of its spec.
+    /// Identifies the current run: the launcher's process ID on this host, or the spec's version on another host.
     var run = 0
     var restarts = 0
     var exitCode = 0
-    /// In seconds since 1970.
+    /// The creation time, in seconds since 1970.
     var created = 0
-    /// When it started or ended, as its state says.
+    /// When the container started or exited, depending on `state`.
     var since = 0
     var image = ""
     var imageID = ""
     /// The command's first word.
     var program = ""
-    /// `NAME=value`, of the service and of its image.
+    /// The labels of the service and of its image, each as `NAME=value`.
     var ownLabels: [String] = []
     var imageLabels: [String] = []
-    /// `80/tcp`.
+    /// The ports that the image exposes, such as `80/tcp`.
     var exposed: [String] = []
     var published: [Publication] = []
     var limits = ResourceLimits()
@@ -43,7 +43,7 @@ struct DockerContainer: Equatable {
     var project: String { slot.workload.namespace }
     var network: String { project + "_default" }
 
-    /// New labels make a new container, as they do with docker: proxies read them again at its start.
+    /// The container's ID. It changes with the labels, as in Docker, because proxies reread labels only when a container starts.
     var id: String { SHA256.hash(Array(([slot.description] + ownLabels).joined(separator: "\0").utf8)).hex }
 
     var name: String {
@@ -51,13 +51,13 @@ struct DockerContainer: Equatable {
         return "\(project)-\(note(DockerName.serviceLabel) ?? slot.workload.name)-\(UInt64(slot.number) + 1)"
     }
 
-    /// The instances of its service on its host, itself among them.
+    /// Returns the instances of the same service on the same host, including this one.
     func siblings(among all: [DockerContainer]) -> [DockerContainer] {
         all.filter { $0.slot.workload == slot.workload && $0.host == host }
     }
 
-    /// Whether its program is the one that ran then. On another host the version alone changes with a new config, and the
-    /// time alone with a new runner.
+    /// Returns whether the program is still the same run as in `former`. On another host, a new config changes only the version,
+    /// and a new runner only the start time.
     func continues(_ former: DockerContainer) -> Bool {
         guard host == former.host, restarts <= former.restarts else { return false }
         return run == former.run || host != nil && abs(since - former.since) <= 1
@@ -83,7 +83,7 @@ struct DockerContainer: Equatable {
         return labels
     }
 
-    /// `80/tcp`, each once.
+    /// The container's distinct ports, such as `80/tcp`.
     private var ports: [String] {
         let listed = (note(DockerName.portsLabel) ?? "").split(separator: " ").map(String.init)
         let spelled = (exposed + listed).map { $0.contains("/") ? $0 : $0 + "/tcp" }
@@ -94,10 +94,10 @@ struct DockerContainer: Equatable {
     private static func target(_ line: Publication) -> String { "\(line.target)/\(line.port.protocol)" }
 }
 
-// MARK: - As clients read it
+// MARK: - JSON responses
 
 extension DockerContainer {
-    /// An entry of `GET /containers/json`.
+    /// Returns the container's entry for `GET /containers/json`.
     func summary(at now: Int) -> JSON {
         .object([
             "Id": .text(id), "Names": .list([.text("/" + name)]), "Image": .text(image),
@@ -109,7 +109,7 @@ extension DockerContainer {
         ])
     }
 
-    /// `GET /containers/ID/json`.
+    /// The response to `GET /containers/ID/json`.
     var details: JSON {
         let open = JSON.object(ports.map { JSON.Member(key: $0, value: .object([])) })
         let bindings = JSON.object(ports.map { JSON.Member(key: $0, value: self.bindings(of: $0)) })

@@ -1,4 +1,4 @@
-// `GET /events`: the differences between the project's containers from one second to the next.
+// Implements `GET /events` by comparing the project's containers from one second to the next.
 
 import HostClient
 import HostSupport
@@ -10,7 +10,7 @@ import Workloads
 struct DockerEvents {
     let project: DockerProject
     let filters: DockerFilters
-    /// In milliseconds since 1970.
+    /// When to end the stream, in milliseconds since 1970; nil for never.
     let until: Int?
 
     func send(to stream: HTTPStream, from first: [DockerContainer]) {
@@ -21,7 +21,7 @@ struct DockerEvents {
             guard stream.wait(milliseconds: 1_000) else { return }
             if watch.waitForChange(milliseconds: 0) { isStale = true }
             if !watch.isOpen { watch = RevisionWatch(project.paths) }
-            // While the runner starts again nothing is known, and nothing has ended.
+            // Skip this round if the runner is restarting, because its missing data doesn't mean that containers have exited.
             guard isStale, let current = try? project.containers() else { continue }
             isStale = false
             for (container, action) in DockerEvents.changes(from: known, to: current)
@@ -49,7 +49,7 @@ struct DockerEvents {
             let ran = former?.state == .running
             let runs = container.state == .running
             let goesOn = ran && runs && former.map(container.continues) == true
-            // A run that began and ended between two looks.
+            // Detect a run that started and exited between two polls.
             let wasBrief =
                 !ran && !runs && container.state != .created
                 && (container.restarts > former?.restarts ?? 0 || former?.state ?? .created == .created)

@@ -1,4 +1,4 @@
-// The parameter `filters` of lists and events: `{"label": ["a=b"]}`, or `{"label": {"a=b": true}}`. Pure.
+// The `filters` parameter of list and event requests: `{"label": ["a=b"]}`, or `{"label": {"a=b": true}}`. Does no I/O.
 
 import HostSupport
 import Orders
@@ -31,12 +31,12 @@ struct DockerFilters: Equatable {
         }
     }
 
-    /// Whether containers that don't run are asked for.
+    /// Whether the filters select by state, and so include containers that aren't running.
     var namesState: Bool { values["status"] != nil || values["exited"] != nil }
 
-    /// All labels have to fit, and of each other filter one value.
+    /// Returns whether a container matches all label filters, and at least one value of each other filter.
     ///
-    /// - Parameter action: of an event.
+    /// - Parameter action: the action of the event that is being filtered, if any.
     func admits(_ container: DockerContainer, action: String = "") -> Bool {
         values.allSatisfy { key, wanted in
             let fits = { (value: String) in DockerFilters.fits(container, action, key, value) }
@@ -62,8 +62,8 @@ struct DockerFilters: Equatable {
         }
     }
 
-    /// A part of the name. Of docker's regular expressions only `^`, `^/?` and `$` are known: a client's pattern must not
-    /// be able to keep a processor of the host busy.
+    /// Returns whether `pattern` matches part of `name`. Of Docker's regular expression syntax only `^`, `^/?` and `$` are
+    /// supported, so that a client's pattern can't keep a host CPU busy.
     private static func matches(_ name: String, _ pattern: String) -> Bool {
         let begins = pattern.hasPrefix("^")
         let ends = pattern.hasSuffix("$")

@@ -1,4 +1,4 @@
-// `GET /containers/ID/logs`: a container's log, in the frames of docker's two streams.
+// Implements `GET /containers/ID/logs`: a container's log in Docker's multiplexed stream format.
 
 import HostSupport
 import Inspection
@@ -7,13 +7,13 @@ import Workloads
 
 struct DockerLogs {
     private let container: DockerContainer
-    /// Whether its host has further instances of the service.
+    /// Whether the container's host has other instances of the service.
     private let hasSiblings: Bool
     private let streams: [String]
     private let hasTimes: Bool
     private let follows: Bool
     private let tail: Int?
-    /// In milliseconds since 1970.
+    /// The requested time range, in milliseconds since 1970.
     private let since: Int?
     private let until: Int?
 
@@ -41,7 +41,7 @@ struct DockerLogs {
             patterns: ["\(container.slot.workload)\(number)"], last: tail,
             since: since.map { String(WallTime.rfc3339(seconds: $0 / 1_000).dropLast()) },
             only: streams.count == 1 ? OutputLine.Stream(rawValue: streams[0]) : nil, follows: follows)
-        // A stopped container may have run anywhere.
+        // Search all hosts for a stopped container, because it may have run anywhere.
         let hosts = HostSelection(
             local: container.host == nil && container.state != .exited, host: container.host)
         return LogsReport(selection, hosts: hosts, as: .json)
@@ -49,7 +49,7 @@ struct DockerLogs {
 
     func send(to stream: HTTPStream) {
         var hasSent: Bool = false
-        // Remarks and errors are dropped, since they may name other projects.
+        // Notices and errors are dropped, because they may name other projects.
         let exitCode: Int32? = try? report.write(.current()) { text, _ in
             let frames: [UInt8] = text.split(separator: UInt8(ascii: "\n")).flatMap {
                 JSON(parsing: Array($0)).map(frame) ?? []
@@ -65,7 +65,7 @@ struct DockerLogs {
         stream.end()
     }
 
-    /// Empty for an entry that isn't asked for.
+    /// Encodes a log entry as a frame. Returns no bytes for an entry that the request doesn't select.
     func frame(_ entry: JSON) -> [UInt8] {
         guard let stream = entry["stream"].text, streams.contains(stream), let time = entry["time"].text,
             let moment = WallTime.milliseconds(rfc3339: time), moment >= since ?? 0, moment <= until ?? .max,
@@ -77,7 +77,9 @@ struct DockerLogs {
         return DockerLogs.frame(stream == "stdout" ? 1 : 2, Array(text.utf8))
     }
 
-    /// - Parameter kind: 1 and 2 for the program's streams, 3 for an error of the engine.
+    /// Encodes a frame of Docker's multiplexed stream.
+    ///
+    /// - Parameter kind: 1 for stdout, 2 for stderr, 3 for an error of the engine.
     private static func frame(_ kind: UInt8, _ bytes: [UInt8]) -> [UInt8] {
         [kind, 0, 0, 0] + withUnsafeBytes(of: UInt32(bytes.count).bigEndian, Array.init) + bytes
     }

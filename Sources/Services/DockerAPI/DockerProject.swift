@@ -1,4 +1,4 @@
-// The containers of one project on all hosts, as this host's runner knows them. Nothing of other namespaces gets past here.
+// Lists the containers of one project on all hosts, as this host's runner knows them. Data of other namespaces is filtered out here.
 
 import AgentLogic
 import Glibc
@@ -18,7 +18,8 @@ struct DockerProject {
     let instanceDirectory: String
     let paths: MeshPaths
 
-    /// Waits for a runner that is starting again. A runner that doesn't hear the domain reports this host alone.
+    /// Returns the containers, waiting for a runner that is restarting. If the runner doesn't receive the domain's state in time,
+    /// only this host's containers are returned.
     func awaitedContainers() throws(CommandError) -> [DockerContainer] {
         let start = MonotonicTime.awakeMilliseconds()
         while case let waited = MonotonicTime.awakeMilliseconds() - start, waited < 15_000 {
@@ -28,7 +29,7 @@ struct DockerProject {
         throw CommandError("mesh-runner is not responding", fix: "try again, or see mesh ps on the host")
     }
 
-    /// Nil while no runner can tell.
+    /// Returns the containers, or nil if no runner is running, or if `needsDomain` is set and the runner lacks the domain's state.
     func containers(needsDomain: Bool = true) throws -> [DockerContainer]? {
         guard let runner = try RunnerClient(paths) else { return nil }
         var found: [Slot: DockerContainer] = [:]
@@ -63,7 +64,7 @@ struct DockerProject {
 
     private func ownContainer(_ kept: ManagedWorkload) -> DockerContainer {
         var container = DockerProject.container(kept)
-        // The runner's own count begins again with each runner.
+        // Take the start time from the launch record, because the runner's own duration restarts with each runner.
         let directory =
             paths.managedDirectory(kept.workload) + (kept.number == 0 ? "" : ".\(UInt64(kept.number) + 1)")
         if container.state == .running, let launch = FileStatus(directory + "/launch") {
@@ -72,7 +73,7 @@ struct DockerProject {
         return container
     }
 
-    /// The containers of another host. A host of an earlier release reports only its assignments.
+    /// Returns the containers of another host. A host of an earlier release reports only its assignments.
     private func containers(of status: HostStatus) -> [DockerContainer] {
         let now = WallTime.current()
         let told = (status.details.instances ?? []).filter { $0.slot.workload.namespace == namespace }
@@ -109,7 +110,7 @@ struct DockerProject {
         return container
     }
 
-    /// The exit code in `last_end` as `mesh ps --json` has it; 1 for an end without a code.
+    /// Parses the exit code from a `last_end` text of `mesh ps --json`. Returns 1 for an exit without a code.
     static func exitCode(_ end: String) -> Int {
         for (prefix, base) in [("exit code ", 0), ("signal ", 128)] where end.hasPrefix(prefix) {
             return UInt8(end.dropFirst(prefix.count).prefix(while: \.isNumber)).map { base + Int($0) } ?? 1
@@ -133,7 +134,7 @@ struct DockerProject {
         return container
     }
 
-    /// With the facts of its order and its image.
+    /// Returns the container with the details from its deployment order and its image added.
     private func completed(_ bare: DockerContainer, _ addresses: VirtualAddresses?, ownHost: String?)
         -> DockerContainer
     {

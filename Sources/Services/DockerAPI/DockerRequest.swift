@@ -1,24 +1,24 @@
-// A request to the Docker API, with its parameters parsed. Pure.
+// A request to the Docker API, with its parameters parsed. Does no I/O.
 
 import HostSupport
 import Primitives
 
 struct DockerRequest: ParsedRequest, Equatable {
     let method: String
-    /// Without the API's version.
+    /// The path's segments, without the API version prefix.
     private(set) var path: [String]
-    /// The known parameters that are true.
+    /// The names of the known boolean parameters that are true.
     private(set) var flags: [String]
     let limit: Int?
     let tail: Int?
-    /// In milliseconds since 1970.
+    /// The requested time range, in milliseconds since 1970.
     private(set) var since: Int?
     private(set) var until: Int?
     private(set) var filters = DockerFilters(values: [:])
-    /// The message for a parameter that is wrong.
+    /// The error message for an invalid parameter, if any.
     private(set) var problem: String?
 
-    /// In milliseconds since 1970. Later times could overflow.
+    /// The latest accepted time, in milliseconds since 1970. Later times could overflow.
     fileprivate static let timeMaximum: Int = 100_000_000_000_000
 
     init?(parsing head: [UInt8]) {
@@ -72,12 +72,12 @@ struct DockerRequest: ParsedRequest, Equatable {
 }
 
 extension HTTPRequest {
-    /// As docker reads a truth value.
+    /// Parses a boolean query parameter as Docker does.
     fileprivate func flag(_ name: String) -> Bool {
         !["", "0", "no", "false", "none"].contains(query[name]?.lowercased() ?? "")
     }
 
-    /// Milliseconds since 1970 of `1767225600.5` or an RFC 3339 time in UTC; nil where none is given.
+    /// Parses a time parameter (`1767225600.5`, or RFC 3339 in UTC) into milliseconds since 1970. Returns nil if it is absent.
     fileprivate func time(_ name: String) throws(CommandError) -> Int? {
         guard let text = query[name], !text.isEmpty else { return nil }
         guard let seconds = Double(text) ?? WallTime.seconds(rfc3339: text).map(Double.init),

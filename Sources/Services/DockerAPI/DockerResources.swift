@@ -1,4 +1,4 @@
-// The images and the network of a project's containers, which clients look up beside them. Pure.
+// Serves the images and the network of a project's containers, which clients look up along with the containers. Does no I/O.
 
 import HostSupport
 import Primitives
@@ -8,7 +8,7 @@ struct DockerResources {
 
     init(_ containers: [DockerContainer]) { self.containers = containers }
 
-    /// Nil where the project has no such thing.
+    /// Returns the image or network data for `path`, or nil if the project has no such resource.
     func answer(_ path: [String]) -> JSON? {
         let first = containers.first
         if path == ["networks"] { return .list([first].compactMap { $0.map(DockerResources.network) }) }

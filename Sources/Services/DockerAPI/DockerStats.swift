@@ -1,4 +1,4 @@
-// `GET /containers/ID/stats`: a program's processor time and memory. A stopped program has zeros, as it has with docker.
+// Implements `GET /containers/ID/stats`: a program's CPU time and memory. A stopped program reports zeros, as in Docker.
 
 import CLinuxShims
 import Glibc
@@ -9,7 +9,7 @@ import Workloads
 
 struct DockerStats {
     private struct Reading {
-        /// In seconds since 1970.
+        /// The time of the reading, in seconds since 1970.
         var time = 0
         var usage = ProcessUsage()
         /// The time on a monotonic clock.
@@ -20,7 +20,7 @@ struct DockerStats {
     static var hostMemory: Int { sysconf(Int32(_SC_PHYS_PAGES)) * Int(getpagesize()) }
 
     private let container: DockerContainer
-    /// Readable once the launcher has ended, whose id may then be another process's; -1 where none runs here.
+    /// A pidfd of the launcher, which detects its exit even if its process ID is reused; -1 if no launcher runs on this host.
     private let launcher: Int32
     /// The container's index among the service's running instances on its host.
     private let rank: Int
@@ -35,7 +35,9 @@ struct DockerStats {
 
     private var hasEnded: Bool { Poll.hasInput(launcher) }
 
-    /// - Parameter age: how many milliseconds old a reading of another host may be.
+    /// Reads the container's current usage.
+    ///
+    /// - Parameter age: the maximum age of a cached reading from another host, in milliseconds.
     private func read(within age: Int) -> Reading {
         var reading = Reading(
             time: WallTime.currentSeconds(), milliseconds: MonotonicTime.awakeMilliseconds())
@@ -49,7 +51,9 @@ struct DockerStats {
         return reading
     }
 
-    /// - Parameter isAtOnce: without the reading of a second before.
+    /// Returns one stats object.
+    ///
+    /// - Parameter isAtOnce: returns immediately, without a second reading to compare with.
     func sample(isAtOnce: Bool) -> JSON {
         let first = read(within: DomainUsage.usualAge)
         guard !isAtOnce else { return json(first, after: Reading()) }
@@ -57,7 +61,7 @@ struct DockerStats {
         return json(read(within: 900), after: first)
     }
 
-    /// A sample each second, until a program on this host ends.
+    /// Streams a sample every second, until the client disconnects or a program on this host exits.
     func send(to stream: HTTPStream) {
         var before = Reading()
         var last = Reading()
@@ -76,7 +80,7 @@ struct DockerStats {
             let nanoseconds = reading.usage.ticks &* (1_000_000_000 / ProcessUsage.ticksPerSecond)
             return .object([
                 "cpu_usage": .object(["total_usage": .number(Int(clamping: nanoseconds))]),
-                // The time of all processors, against which clients compute a share.
+                // The elapsed time of all CPUs, from which clients compute a percentage.
                 "system_cpu_usage": .number(reading.milliseconds * 1_000_000 * DockerStats.processors),
                 "online_cpus": .number(DockerStats.processors),
             ])

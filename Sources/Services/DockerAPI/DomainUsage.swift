@@ -1,5 +1,5 @@
-// The resource usage of programs on other hosts, as in `mesh top`. A dashboard has a connection for each container, and each of
-// them is a process, so they share one answer: the hosts are asked once for all.
+// The resource usage of programs on other hosts, as in `mesh top`. A dashboard opens one connection per container, each served by
+// its own process, so they share one cached response and the hosts are queried once for all.
 
 import HostClient
 import HostSupport
@@ -10,13 +10,15 @@ import SystemIO
 import Workloads
 
 struct DomainUsage {
-    /// In milliseconds.
+    /// The default maximum age of the cached response, in milliseconds.
     static let usualAge = 5_000
 
     private let last = SharedBytes()
 
-    /// - Parameter age: how many milliseconds old the answer may be.
-    /// - Returns: its time by a clock that never steps, and the instances in an order that stays.
+    /// Returns the usage of a workload's instances on `host`.
+    ///
+    /// - Parameter age: the maximum age of the cached response, in milliseconds.
+    /// - Returns: the response's time on a monotonic clock, and the instances' usages in a stable order.
     func programs(of workload: WorkloadName, on host: String, within age: Int) -> (
         milliseconds: Int, usages: [ProcessUsage]
     ) {

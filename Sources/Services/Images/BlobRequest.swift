@@ -4,7 +4,7 @@ import Primitives
 import Workloads
 
 struct BlobRequest: Equatable {
-    /// 64 digits.
+    /// The blob's SHA-256, as 64 hexadecimal digits.
     let hash: String
     let isHead: Bool
     let start: UInt64
@@ -43,7 +43,7 @@ struct BlobRequest: Equatable {
         self.start = start
     }
 
-    /// The request or its refusal, as it leaves the confined parser.
+    /// Parses a request in the sandboxed parser, and encodes the request or its rejection as CBOR.
     static func item(parsing head: [UInt8]) -> CBOR {
         do {
             let request = try BlobRequest(parsing: head)
@@ -51,7 +51,7 @@ struct BlobRequest: Equatable {
         } catch { return .text(error.rawValue) }
     }
 
-    /// Checks the hash again, since it becomes a file's name.
+    /// Decodes the sandboxed parser's result. The hash is validated again, because it is used as a file name.
     init(item: CBOR) throws(Refusal) {
         guard let fields = try? CBORFields(array: item, count: 3), let hash = fields[0]?.asText,
             ImageName.isDigest("sha256:\(hash)"), let start = fields[2]?.asUnsigned
@@ -72,7 +72,7 @@ struct BlobAnswer: Equatable {
     let status: Int
     let count: UInt64
 
-    /// Nil where that is no answer of HTTP, or doesn't say how long it is.
+    /// Fails if `head` isn't an HTTP response, or has no `Content-Length`.
     init?(parsing head: [UInt8]) {
         let message = HTTPMessageHead(parsing: head)
         guard let status = message.status,

@@ -1,10 +1,10 @@
-// `mesh image-server DIRECTORY`: serves this host's image blobs to other hosts of the domain, each by its hash alone. The program
-// of the workload `mesh/images-HOST`.
+// `mesh image-server DIRECTORY`: serves this host's image blobs by hash to other hosts of the domain. This is the program of the
+// workload `mesh/images-HOST`.
 //
 // Theory of operation
 //
-//   The sidecar has decided who may call; the program sees nothing of mesh's directories but the one that it serves, and can't
-//   change that.
+//   The sidecar has already authorized the caller. Of mesh's directories, the program sees only the one that it serves,
+//   and can't modify it.
 
 import Glibc
 import HostClient
@@ -21,7 +21,7 @@ package enum BlobServer {
         HTTPServer(listener: listener).serve { answer($0, directory) }
     }
 
-    // MARK: One connection
+    // MARK: Serving a connection
 
     static func answer(_ connection: Int32, _ directory: String) {
         Socket.setTimeouts(milliseconds: 30_000, on: connection)

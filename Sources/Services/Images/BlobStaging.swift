@@ -1,7 +1,7 @@
-// Keeps skopeo away from the blobs that all images share.
+// Gives skopeo a staging directory, so that it never writes to the blobs that all images share.
 //
-// skopeo truncates a manifest and writes it in place. In the shared directory, another pull could read it meanwhile, and a kill or a
-// full disk would damage an image that is here already. So each copy has its own directory, with links to the known layers.
+// skopeo truncates a manifest and writes it in place. In the shared directory, another pull could read it meanwhile, and a kill
+// or a full disk would damage an existing image. So each copy has its own directory, with links to the known layers.
 
 import Glibc
 import HostSupport
@@ -38,7 +38,7 @@ struct BlobStaging {
             guard isKnown || Durable.sync(path) && rename(path, "\(shared)/\(name)") == 0 else {
                 throw WriteFailure.unwritable(shared)
             }
-            // Also after rename(2), which leaves both names if another pull has linked this file there.
+            // Unlink even after a successful rename(2), which leaves both names if another pull has hard-linked this file there.
             unlink(path)
         }
         guard rmdir(own) == 0, rmdir(layout + "/blobs") == 0 else { throw WriteFailure.unwritable(layout) }
@@ -49,16 +49,17 @@ struct BlobStaging {
         guard symlink("../../blobs", layout + "/blobs") == 0 else { throw WriteFailure.unwritable(layout) }
     }
 
-    /// Includes layers of copies that were killed, or still run. A layer gets its name only when it is whole.
+    /// Links downloaded layers into the shared directory, including those of copies that were killed or are still running. That
+    /// is safe because a layer gets its name only when it is complete.
     private func keepDownloadedLayers() {
-        // Names with a dot are unpacked trees and converted layouts.
+        // Skip names with a dot, which are unpacked trees and converted layouts.
         for copy in FileBytes.names(in: paths.comingImagesDirectory) where !copy.contains(".") {
             let directory = "\(paths.comingImagesDirectory)/\(copy)/blobs/sha256"
             for name in layers(in: directory) { link("\(directory)/\(name)", "\(shared)/\(name)") }
         }
     }
 
-    /// The files that can't be a manifest, whole or damaged.
+    /// Returns the files that can't be a manifest, whether intact or damaged, judging by their first byte.
     private func layers(in directory: String) -> [String] {
         FileBytes.names(in: directory).filter { name in
             let file = open("\(directory)/\(name)", O_RDONLY | O_CLOEXEC | O_NOFOLLOW)

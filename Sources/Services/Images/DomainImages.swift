@@ -1,12 +1,12 @@
-// Images that another host of the domain has: so that one which takes work over needs no registry, and an image that never was
-// in one runs everywhere.
+// Fetches an image from another host of the domain, so that a host that takes over work needs no registry, and an image that was
+// never in a registry runs everywhere.
 //
 // Theory of operation
 //
-//   Each host that takes part has a workload `mesh/images-HOST` (BlobServer). Whoever wants an image knows its digest from the
-//   order that an operator has signed, so that no host can pass another image off as it; each piece is called by its hash, and
-//   kept once that is right. They come through a relay behind a sidecar (`mesh forward` has the same), by a socket that only
-//   this user can open. A piece that broke off goes on where it ended, at whichever host.
+//   Each participating host runs a workload `mesh/images-HOST` (BlobServer). The image's digest comes from the order that an
+//   operator has signed, so no host can substitute another image. Each blob is requested by its hash, and stored once the hash
+//   is verified. Blobs arrive through a relay behind a sidecar (as with `mesh forward`), over a socket that only this user can
+//   open. An interrupted download resumes where it stopped, from any host.
 
 import AgentLogic
 import Glibc
@@ -24,7 +24,7 @@ package struct DomainImages {
     private let paths: MeshPaths
     private let hosts: [String]
 
-    /// Nil where this host is in no domain of several, or no other one is up.
+    /// Fails if this host isn't in a multi-host domain, or no other host is up.
     package init?(_ digest: String, _ paths: MeshPaths) {
         guard ImageName.isDigest(digest),
             let runner = try? RunnerClient(paths), case .hosts(let known)? = try? runner.ask(.hosts)
@@ -33,7 +33,7 @@ package struct DomainImages {
         let living: [String] = known.filter(\.isAlive).compactMap {
             try? HostStatus(canonical: $0.hostStatus).host
         }
-        // A former home that was declared off may be the only host with an imported image.
+        // Include hosts that were declared off but are connected again, because one may be the only host with an imported image.
         let returned: [String] = (try? DomainHosts.ofVolumes(paths)?.volumeView().returnedHosts) ?? []
         hosts = (living + returned).filter { $0 != own }
         guard !hosts.isEmpty else { return nil }
@@ -100,7 +100,7 @@ package struct DomainImages {
     }
 }
 
-/// Connections to one host's images.
+/// A client for the image server of one other host.
 package struct HostCall {
     private let launch: ForwardLaunch
     private let path: String
@@ -140,7 +140,7 @@ package struct HostCall {
 
     // MARK: Fetching
 
-    /// A blob that is already here isn't requested.
+    /// Downloads a blob and verifies its hash, unless it is already present.
     func fetch(_ hash: String, into blobs: String) throws(CommandError) {
         let location = "\(blobs)/\(hash)"
         guard FileStatus(location) == nil else { return }
@@ -165,7 +165,8 @@ package struct HostCall {
         }
     }
 
-    /// The host's server may have just begun, and not listen yet. A registry, which is asked next, may have no such image.
+    /// Sends a request, retrying for 10 s because the host's server may not be listening yet. The fallback, a registry, may not
+    /// have the image.
     private func ask(_ request: BlobRequest) throws(CommandError) -> (
         connection: Int32, head: HTTPMessageHead.Parts
     ) {

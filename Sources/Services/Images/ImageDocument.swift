@@ -1,4 +1,4 @@
-// An image's documents in JSON, as OCI and docker have them, and what the launcher needs of them.
+// Parses an image's OCI or Docker JSON documents, and extracts what the launcher needs.
 
 import HostSupport
 import Primitives
@@ -10,7 +10,7 @@ package struct ImageDocument {
     package let hasZstdLayers: Bool
     package let configuration: JSON
 
-    /// Reads the image that a layout has by the tag `image`.
+    /// Reads the image that has the tag `image` in an OCI layout.
     package init(in layout: String) throws(CommandError) {
         let index = try ImageDocument.json(layout + "/index.json")
         guard let digest = index["manifests"].list.first?["digest"].text, ImageName.isDigest(digest) else {
@@ -26,7 +26,7 @@ package struct ImageDocument {
         hasZstdLayers = manifest["layers"].list.contains { $0["mediaType"].text?.hasSuffix("zstd") == true }
     }
 
-    /// All blobs that an image of a layout needs.
+    /// Returns the digests of all blobs that a layout's images need.
     package static func blobs(in layout: String) -> [String] {
         guard let index = try? json(layout + "/index.json") else { return [] }
         return index["manifests"].list.compactMap { $0["digest"].text }.filter(ImageName.isDigest).flatMap {
@@ -51,12 +51,14 @@ package struct ImageDocument {
 
     // MARK: Contents
 
-    /// The layers, by the digests of their content, which are the same in every compression.
+    /// The digests of the layers' uncompressed content, which don't depend on the compression.
     var layers: Set<String> { Set(configuration["rootfs"]["diff_ids"].list.compactMap(\.text)) }
     var architecture: String { configuration["architecture"].text ?? "" }
     var system: String { configuration["os"].text ?? "linux" }
 
-    /// - Parameter original: its configuration before it became OCI's, where there was another.
+    /// Returns the record that mesh stores for the image.
+    ///
+    /// - Parameter original: the image's configuration before it was converted to OCI, if it was converted.
     func stored(as name: ImageName, original: JSON) -> StoredImage {
         var stored = StoredImage(name: name.full, digest: digest)
         let config = configuration["config"]
@@ -89,7 +91,7 @@ package struct ImageDocument {
         return stored
     }
 
-    /// Parses Docker's health check, whose times are in nanoseconds; nil where there is none.
+    /// Parses Docker's health check, whose times are in nanoseconds. Returns nil if there is none.
     static func healthCheck(_ value: JSON) -> HealthCheck? {
         let words = value["Test"].list.compactMap(\.text)
         guard words.count > 1, words[0] == "CMD" || words[0] == "CMD-SHELL" else { return nil }
@@ -103,13 +105,13 @@ package struct ImageDocument {
         if let duration = duration("StartPeriod") { check.startPeriod = duration }
         if let duration = duration("StartInterval") { check.startInterval = duration }
         if let count = value["Retries"].integer, count > 0 { check.retries = UInt32(clamping: count) }
-        // Images were built for an engine that only reports health.
+        // Don't restart unhealthy containers, because images are built for Docker, which only reports health.
         check.restarts = false
         return check
     }
 }
 
 extension Limits {
-    /// A manifest or configuration of an image.
+    /// The maximum size of an image's manifest or configuration.
     package static let imageDocumentBytesMaximum = 4 << 20
 }

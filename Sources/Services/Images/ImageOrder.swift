@@ -1,4 +1,4 @@
-// Which image of a name is meant: the one that was here when its file was applied, by its digest.
+// Resolves an image name to the digest that it had when the workload's file was applied, and fetches that image.
 
 import Glibc
 import HostClient
@@ -8,10 +8,10 @@ import SystemIO
 import Workloads
 
 extension ImageStore {
-    /// Fetches an image from its registry or from another host of the domain. Hosts are tried first if the launch was told which
-    /// image to run, and otherwise when the registry fails.
+    /// Fetches an image from its registry or from another host of the domain. If a digest is specified, other hosts are tried
+    /// first; otherwise they are tried when the registry fails.
     ///
-    /// - Parameter ordered: the digests in an order; by default those in a launch's environment.
+    /// - Parameter ordered: the digests from a deployment order; by default those in the launcher's environment.
     package func bringFromAnywhere(
         _ source: ImageSource, as name: ImageName, login: RegistryLogin? = nil, ordered: ImageDigests? = nil
     ) throws(CommandError) -> StoredImage {
@@ -21,7 +21,7 @@ extension ImageStore {
             ordered ?? getenv(MeshPaths.orderedImageName).map { ImageDigests(parsing: String(cString: $0)) }
         if let ordered = told?[name] {
             do throws(CommandError) { return try bring(ordered: ordered, as: name) } catch {
-                // The tag may lead to another image by now, which only an order of an earlier release accepts.
+                // Fall back to the tag only for an order of an earlier release, because the tag may point to another image by now.
                 guard image(name) == nil, origin(of: ordered, named: name) == nil else { throw error }
                 why = "; \(error.what)"
             }
@@ -35,7 +35,7 @@ extension ImageStore {
         }
     }
 
-    /// Fetches this host's image for an order's digest: from another host, or by the version's digest from its registry.
+    /// Fetches the image for a deployment order's digest: from another host, or from its registry by the digest of its index.
     func bring(ordered digest: String, as name: ImageName) throws(CommandError) -> StoredImage {
         if let pinned = image(name, digest: digest) { return pinned }
         let origin: ImageOrigin? = origin(of: digest, named: name)
@@ -54,7 +54,7 @@ extension ImageStore {
         return own
     }
 
-    /// The orders know it also on hosts that got the image from another one.
+    /// Returns the image's registry origin from the stored orders, which have it even on hosts that got the image from another host.
     package func origin(of digest: String, named name: ImageName) -> ImageOrigin? {
         StoredOrders.versions(in: paths).lazy.filter { $0.images[name] == digest }.compactMap {
             $0.imageOrigins[name.full]
@@ -63,7 +63,7 @@ extension ImageStore {
 }
 
 extension DomainImages {
-    /// The digest of an image by which the domain's hosts run it; nil where they run none of that name.
+    /// Returns the digest with which the domain's orders use the image `name`, or nil if none uses it.
     static func ordered(_ name: ImageName, _ paths: MeshPaths) -> String? {
         StoredOrders.specs(in: paths).sorted { $0.key < $1.key }.lazy.compactMap { $0.value.images[name] }
             .first

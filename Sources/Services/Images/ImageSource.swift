@@ -1,4 +1,4 @@
-// Where an image comes from, as skopeo copies it: a registry, or a file that some tool has saved.
+// The source from which skopeo copies an image: a registry, or a file that some tool has saved.
 
 import Glibc
 import HostSupport
@@ -8,25 +8,25 @@ import SystemIO
 import Workloads
 
 package struct ImageSource {
-    /// In skopeo's words: `docker://…`, `docker-archive:…`, `oci:…`.
+    /// The source in skopeo's syntax: `docker://…`, `docker-archive:…` or `oci:…`.
     private(set) var reference: String
     /// The name to display.
     let title: String
     /// The registry's name, if the source is a registry.
     var registry: String?
-    /// A registry on this host may use plain HTTP.
+    /// Whether the registry is on this host, and so may use plain HTTP.
     var isLocal = false
     /// The login that is used in place of the user's own login files.
     var login: RegistryLogin?
-    /// A registry that sends nothing for so many seconds is given up.
+    /// The number of seconds without progress after which a download from a registry is aborted.
     package var timeout = 60
-    /// Other hosts of the domain, in place of `reference`.
+    /// The other hosts of the domain to fetch from instead of `reference`, if set.
     package var domain: DomainImages?
 
-    /// Whether an order asks for the image, and no person.
+    /// Whether the image is requested by a deployment order instead of by a user.
     var isOrdered = false
 
-    /// - Parameter index: the version to fetch, whatever the tag leads to by now.
+    /// - Parameter index: the digest of the version to fetch, regardless of where the tag points now.
     package init(of name: ImageName, index: String? = nil) {
         reference =
             "docker://" + (index.map { "\(name.registry)/\(name.repository)@\($0)" } ?? name.reference)
@@ -42,9 +42,9 @@ package struct ImageSource {
 
     // MARK: Copying
 
-    /// Asks the registry for the tag's version. All further requests name it by its digest, since the tag may move meanwhile.
+    /// Resolves the tag to a digest at the registry. All further requests use that digest, because the tag may move meanwhile.
     ///
-    /// - Returns: nil unless the source is a registry, and has the image in a format with stable digests.
+    /// - Returns: nil unless the source is a registry that has the image in a format with stable digests.
     mutating func resolve(_ name: ImageName) throws(CommandError) -> (index: String, platforms: [String])? {
         guard domain == nil, registry != nil else { return nil }
         let deadline: Int = MonotonicTime.awakeMilliseconds() + timeout * 1_000
@@ -59,7 +59,7 @@ package struct ImageSource {
         let images: [JSON] = document["manifests"].list.filter { $0["platform"]["os"].text == "linux" }
         let own: [String] = images.filter { $0["platform"]["architecture"].text == ImageProcessor.own }
             .compactMap { $0["digest"].text }
-        // skopeo chooses between the variants of one architecture.
+        // If the architecture has several variants, reference the index and let skopeo choose.
         reference =
             ImageSource(of: name, index: own.count == 1 && ImageName.isDigest(own[0]) ? own[0] : index)
             .reference
@@ -68,15 +68,17 @@ package struct ImageSource {
         return (index, Array(platforms.sorted().prefix(32)))
     }
 
+    /// Runs skopeo against this source.
+    ///
     /// - Parameters:
-    ///   - optionPrefix: begins the names of the subcommand's options for the source.
-    ///   - hasStalled: asked each second; true gives the registry up.
+    ///   - optionPrefix: the prefix of the subcommand's options that apply to the source.
+    ///   - hasStalled: called every second; returning true aborts a request to a registry.
     private func skopeo(
         _ words: [String], optionPrefix: String = "", isShown: Bool = false, hasStalled: @escaping () -> Bool
     ) throws(CommandError) -> ToolRun {
         let isHidden = ImageSource.hideLogins()
         defer { if isHidden { unsetenv("XDG_RUNTIME_DIR") } }
-        // Only skopeo gets the file, and none of the programs that unpack the image.
+        // The login file exists only during this call, so that the programs that unpack the image don't inherit it.
         let loginFile: InheritedFile? = try login?.file(for: registry ?? "")
         defer { withExtendedLifetime(loginFile) {} }
         let access: [String] =
@@ -84,7 +86,7 @@ package struct ImageSource {
             + (isLocal ? ["--\(optionPrefix)tls-verify=false"] : [])
         let subcommand: [String] = [words[0]] + access + words.dropFirst()
         var isGivenUp: Bool = false
-        // skopeo goes by the processor that it was built for, and mesh by the kernel's answer.
+        // Override the architecture, because skopeo defaults to the one that it was built for, while mesh uses the kernel's.
         let run = try ToolRun.run(
             ImageSource.toolPrefix + ["skopeo", "--override-arch", ImageProcessor.own] + policy + subcommand,
             isShown: isShown
@@ -120,7 +122,8 @@ package struct ImageSource {
         guard run.hasSucceeded else { throw ImageToolErrors.failure(run.errorOutput, self) }
     }
 
-    /// The words before skopeo or buildah. Unlike docker, they fail if `DOCKER_CONFIG` has no `config.json`.
+    /// The command prefix for skopeo and buildah. It unsets `DOCKER_CONFIG` if that has no `config.json`, because these tools
+    /// would then fail, unlike docker.
     package static var toolPrefix: [String] {
         guard let directory = ProcessEnvironment.environment()["DOCKER_CONFIG"],
             FileStatus(directory + "/config.json") == nil
@@ -128,10 +131,10 @@ package struct ImageSource {
         return ["env", "--unset", "DOCKER_CONFIG"]
     }
 
-    /// Without a session, skopeo looks for logins in /run/containers, and gives up where root's tools have made that for
-    /// themselves alone. Then there are none, but for those in the user's home.
+    /// Stops skopeo from looking for logins in /run/containers. Without a session it looks there, and fails if root's tools have
+    /// made that directory private. Only the logins in the user's home directory are then used.
     ///
-    /// - Returns: whether a variable was set for it.
+    /// - Returns: whether XDG_RUNTIME_DIR was set for that purpose.
     private static func hideLogins() -> Bool {
         guard getenv("XDG_RUNTIME_DIR") == nil,
             Glibc.access("/run/containers/\(geteuid())/auth.json", F_OK) < 0, errno == EACCES
@@ -139,28 +142,28 @@ package struct ImageSource {
         return setenv("XDG_RUNTIME_DIR", "/", 1) == 0
     }
 
-    /// Changes as long as something arrives.
+    /// Returns a fingerprint of the layout's files, which changes while the download makes progress.
     private static func progress(in layout: String) -> String {
         FileBytes.names(in: layout).map { "\($0) \(FileStatus("\(layout)/\($0)")?.size ?? 0)" }.joined(
             separator: ",")
             + " \(FileBytes.names(in: layout + "/blobs/sha256").count)"
     }
 
-    /// The image's configuration before skopeo converts it to OCI, which has no health check; null if there is none.
+    /// Returns the image's configuration before skopeo converts it to OCI, which drops the health check. Returns null if there is none.
     func originalConfiguration() throws(CommandError) -> JSON {
         guard domain == nil else { return .null }
         let deadline: Int = MonotonicTime.awakeMilliseconds() + timeout * 1_000
         let run: ToolRun = try skopeo(["inspect", "--config", "--raw", reference]) {
             MonotonicTime.awakeMilliseconds() > deadline
         }
-        // A registry that refuses this request would otherwise leave the image without its check.
+        // Throw if a registry rejects this request, because the image would otherwise silently lose its health check.
         guard run.hasSucceeded || registry == nil else {
             throw ImageToolErrors.failure(run.errorOutput, self)
         }
         return JSON(parsing: run.output) ?? .null
     }
 
-    /// If the host has no signature policy, no signatures are required.
+    /// skopeo's signature policy option. If the host has no policy file, no signatures are required.
     private var policy: [String] {
         let home = getenv("HOME").map { String(cString: $0) } ?? ""
         let files = ["\(home)/.config/containers/policy.json", "/etc/containers/policy.json"]

@@ -1,5 +1,5 @@
-// A name's image belongs to the domain: the digest of its orders holds on every manager, unless a person has brought another image
-// here while that digest stood.
+// Keeps an image name consistent across the domain: every manager uses the digest in the current orders, unless a user has
+// pulled, imported or built another image on this host while that digest was deployed.
 
 import Glibc
 import HostClient
@@ -11,10 +11,12 @@ import SystemIO
 import Workloads
 
 extension ImageStore {
-    /// The digests that the name's image is meant to replace, one in each line.
+    /// Returns the path of the file that lists, one per line, the digests that the name's local image is meant to replace.
     func replacedFile(_ name: ImageName) -> String { paths.imageFile(name) + ".replaces" }
 
-    /// - Parameter isChosen: whether the image was pulled, imported or built, and didn't come for an order.
+    /// Records which deployed digests a newly stored image is meant to replace.
+    ///
+    /// - Parameter isChosen: whether a user pulled, imported or built the image, as opposed to it being fetched for an order.
     func noteArrival(of name: ImageName, isChosen: Bool) throws(CommandError) {
         let digests: [String] =
             isChosen ? StoredOrders.specs(in: paths).values.compactMap { $0.images[name] } : []
@@ -25,27 +27,29 @@ extension ImageStore {
         try KeyFiles.replace(path, Array(text.utf8))
     }
 
-    /// The digest by which the domain runs a workload, where this host has none or another one that isn't meant to replace it.
+    /// Returns the digest with which the domain runs a workload's image, if this host has no image of that name, or another one
+    /// that isn't meant to replace it.
     package func standingDigest(of name: ImageName, in workload: WorkloadName) -> String? {
         guard let order = StoredOrders.order(PlacementOrder.key(of: workload), .domain, in: paths),
             let digest = order.spec?.images[name]
         else { return nil }
         guard let own = image(name) else { return digest }
         guard own.digest != digest, order.spec?.isSameVersion(own, as: name) != true else { return nil }
-        // Earlier releases have left no such file.
+        // Fall back to comparing times, because earlier releases didn't write this file.
         let isMeant: Bool =
             FileBytes.text(replacedFile(name))?.split(separator: "\n").contains(digest[...])
             ?? (Int64(clamping: own.arrived) > order.issuedAt.milliseconds)
         return isMeant ? nil : digest
     }
 
-    /// Gives the name to that image, which comes from another host if need be.
+    /// Points `name` to the image with this digest, fetching it from another host if necessary.
     package func follow(_ digest: String, as name: ImageName) throws(CommandError) {
         try give(name, to: try bring(ordered: digest, as: name))
         try noteArrival(of: name, isChosen: false)
     }
 
-    /// The digest and the origin by which an order names this host's image. Another platform's image of the standing version is no change.
+    /// Returns the digest and the origin that an order should use for this host's image. Another platform's image of the
+    /// currently deployed version isn't a change.
     package func order(of image: StoredImage, named name: ImageName, after standing: WorkloadSpec?) -> (
         digest: String, origin: ImageOrigin?
     ) {
@@ -58,14 +62,14 @@ extension ImageStore {
             )
         }
         guard image.index.isEmpty else { return (image.digest, ImageOrigin(of: image)) }
-        // An earlier release hasn't noted the platforms of an image that it pulled.
+        // A pulled image may have no known origin, because an earlier release didn't record its platforms.
         return (
             image.digest,
             origin(of: image.digest, named: name) ?? (isFetched(name) ? nil : ImageOrigin(of: image))
         )
     }
 
-    /// Whether the name's image has come from its registry.
+    /// Returns whether the name's current image came from its registry.
     package func isFetched(_ name: ImageName) -> Bool {
         var target = [CChar](repeating: 0, count: 128)
         let count = readlink(originLink(name), &target, target.count)
@@ -73,7 +77,7 @@ extension ImageStore {
             && image(name)?.digest.utf8.elementsEqual(target[..<count].map(UInt8.init(bitPattern:))) == true
     }
 
-    /// Only the first host learns an image's health check from its source. The others find it in the orders.
+    /// Returns an image's health check. Only the first host reads it from the image's source; other hosts find it in the orders.
     ///
     /// - Parameter versions: see `StoredOrders.versions`.
     package func healthCheck(ofImage digest: String, named name: ImageName, among versions: [WorkloadSpec])

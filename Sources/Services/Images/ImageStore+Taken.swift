@@ -1,5 +1,5 @@
-// Images that were taken from docker. Each stays with its service, since another image of that name may not read the service's
-// data. The next pull, build or import of the name ends that.
+// Tracks images that were imported from Docker for a service. Each stays pinned to its service, because another image of that
+// name might be unable to read the service's data. The next pull, build or import of the name removes the pin.
 
 import HostClient
 import HostSupport
@@ -8,10 +8,10 @@ import SystemIO
 import Workloads
 
 extension ImageStore {
-    /// Has a line `NAMESPACE/NAME DIGEST` for each service.
+    /// Returns the path of the file that has a line `NAMESPACE/NAME DIGEST` for each service with a pinned image.
     func takenFile(_ name: ImageName) -> String { paths.imageFile(name) + ".taken" }
 
-    /// By the services' names.
+    /// Returns the digests of the images imported from Docker, keyed by service name.
     func takenDigests(of name: ImageName) -> [String: String] {
         let rows: [[Substring]] = (FileBytes.text(takenFile(name)) ?? "").split(separator: "\n").map {
             $0.split(separator: " ")

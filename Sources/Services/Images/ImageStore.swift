@@ -1,15 +1,15 @@
-// The images of one user, on the disk: see `MeshPaths.imagesDirectory`.
+// The images of one user on disk: see `MeshPaths.imagesDirectory`.
 //
 // Theory of operation
 //
-//   skopeo copies into a layout of its own below `coming` (`BlobStaging`). A layer that is here already isn't
-//   sent again, also after a copy that broke off. umoci unpacks it beside that. Both are renamed to their places once
-//   they are whole and on the disk, and only then is the name there. So nothing that is half done is ever found. Before
-//   that, files of layers that other images have, too, become links to theirs (`TreeLinks`).
+//   skopeo copies into a separate layout below `coming` (`BlobStaging`). A layer that is already present isn't downloaded
+//   again, even after an interrupted copy. umoci unpacks the image next to that layout. Both are renamed into place once they
+//   are complete and synced, and only then is the name written, so a partial image is never found. Before that, files of
+//   layers shared with other images become hard links to theirs (`TreeLinks`).
 //
-//   An image whose name goes to another one stays pinned by its digest, for as long as an order or its predecessor names it.
+//   An image whose name moves to another image stays pinned by its digest while a current or previous order names it.
 //
-//   Each copy holds a shared lock. Whoever removes takes it alone, and else leaves the blobs for the next time.
+//   Each copy holds a shared lock. A removal needs the lock exclusively, and otherwise leaves the blobs for the next time.
 
 import CLinuxShims
 import Glibc
@@ -28,7 +28,7 @@ package struct ImageStore {
 
     // MARK: Reading
 
-    /// The local images that have a name.
+    /// Returns the local images that have a name.
     package func images() -> [StoredImage] { images(in: paths.imageNamesDirectory) }
 
     /// The paths that any image here declares as volumes.
@@ -48,7 +48,7 @@ package struct ImageStore {
         image(at: paths.imageFile(name)).flatMap { FileStatus(paths.imageTree($0)) == nil ? nil : $0 }
     }
 
-    /// The image that this host runs for an ordered digest, even if its name now refers to another.
+    /// Returns the image that this host runs for a deployed digest, even if its name now refers to another image.
     package func image(_ name: ImageName, digest: String) -> StoredImage? {
         let pinned: StoredImage? = image(at: paths.imageFile(name, pinned: digest))
         return [image(name).flatMap { $0.digest == digest ? $0 : nil }, pinned].compactMap { $0 }.first {
@@ -56,7 +56,7 @@ package struct ImageStore {
         }
     }
 
-    /// This host's image of one version of a registry's.
+    /// Returns this host's image for the registry version with the index digest `index`.
     package func image(_ name: ImageName, index: String) -> StoredImage? {
         (images() + images(in: paths.pinnedImagesDirectory)).first {
             $0.name == name.full && $0.index == index && !index.isEmpty
@@ -70,11 +70,11 @@ package struct ImageStore {
         }
     }
 
-    // MARK: Bringing
+    // MARK: Fetching
 
-    /// Brings an image here, by this name.
+    /// Fetches an image, and stores it under `name`.
     ///
-    /// - Parameter takesName: false: it is pinned, and the name goes on leading to the image that it has.
+    /// - Parameter takesName: if false, the image is only pinned by its digest, and the name still refers to its current image.
     package func bring(
         _ source: ImageSource, as name: ImageName, login: RegistryLogin? = nil, takesName: Bool = true
     ) throws(CommandError) -> StoredImage {
@@ -92,7 +92,7 @@ package struct ImageStore {
     private func fetch(_ source: ImageSource, as name: ImageName, login: RegistryLogin?, takesName: Bool)
         throws(CommandError) -> StoredImage
     {
-        // Paths for which the image gives no mode, above all its root, must be readable whatever the caller's umask is.
+        // Reset the umask, because paths for which the image gives no mode, especially its root, must be readable.
         umask(0o022)
         try paths.makeImageDirectories()
         let lock = try lock(LOCK_SH)
@@ -108,7 +108,8 @@ package struct ImageStore {
         if source.domain == nil {
             try staging.receive { () throws(CommandError) in try source.copy(into: layout) }
         } else {
-            // Blobs from other hosts are renamed into place, and their parts stay there to be resumed.
+            // Blobs from other hosts go directly to the shared directory: they are renamed into place, and partial downloads stay
+            // there to be resumed.
             try staging.linkShared()
             try source.copy(into: layout)
         }
@@ -147,7 +148,7 @@ package struct ImageStore {
         unlink(paths.imageFile(name, pinned: stored.digest))
     }
 
-    /// No image is removed meanwhile.
+    /// Runs `body` under the shared lock, so that no image is removed meanwhile.
     package func holding(_ body: () throws -> Void) throws {
         try paths.makeImageDirectories()
         let lock = try lock(LOCK_SH)
@@ -155,7 +156,7 @@ package struct ImageStore {
         try body()
     }
 
-    /// How many ids the files of images may belong to.
+    /// Returns the number of user IDs that can own the files of images.
     private func identities() throws(CommandError) -> Int {
         Int(String(decoding: try UserNamespaceRun.run([]).output, as: UTF8.self).filter(\.isNumber)) ?? 1
     }
@@ -173,13 +174,14 @@ package struct ImageStore {
             )
         }
         var layout = original
-        // Debian 12's umoci reads no zstd. The image keeps its own blobs, and with them its digest.
+        // Convert zstd layers to gzip in a temporary layout, because Debian 12's umoci can't read zstd. The image retains its
+        // original blobs and digest.
         if document.hasZstdLayers {
             layout += ".gzip"
             try ImageSource(reference: "oci:\(original):image", title: image.title).copy(
                 into: layout, options: ["--dest-compress-format", "gzip", "--dest-compress-level", "1"])
         }
-        // The last step is taken inside, too: the image's own directory may be one that its owner can't write to.
+        // The final move also runs inside the user namespace, because the image's root directory may not be writable by its owner.
         let script = """
             umoci raw unpack $4 --image "$1:image" "$2" >&2 || exit
             draft=$2 place=$3 mesh=$5; shift 5
@@ -208,7 +210,7 @@ package struct ImageStore {
             fix: "pull it again, or check whether other images unpack")
     }
 
-    /// A few trees that together have all those layers of an image that are here already.
+    /// Returns a small set of unpacked trees that together contain all of the image's layers that are already present.
     private func trees(sharing document: ImageDocument, _ image: StoredImage) -> [String] {
         let others = (images() + images(in: paths.pinnedImagesDirectory)).filter {
             $0.hasOneOwner == image.hasOneOwner && FileStatus(paths.imageTree($0)) != nil
@@ -229,7 +231,7 @@ package struct ImageStore {
 
     private func keep(_ layout: String, at location: String) throws(CommandError) {
         guard FileStatus(location) == nil else { return }
-        // Another pull may be first, with the same blobs.
+        // Tolerate an existing directory, because another pull may have finished first with the same blobs.
         guard ["index.json", "oci-layout"].allSatisfy({ Durable.sync("\(layout)/\($0)") }),
             Durable.rename(layout, to: location) || errno == EEXIST || errno == ENOTEMPTY
         else { throw WriteFailure.unwritable(location) }
@@ -243,7 +245,7 @@ package struct ImageStore {
 
     // MARK: Removing
 
-    /// Takes the name away, and the files where no other name leads to them.
+    /// Removes an image's name. Its files become eligible for removal if no other name refers to them.
     package func remove(_ image: StoredImage) throws(CommandError) {
         let others = images().filter { $0.digest == image.digest && $0.name != image.name }
         if others.isEmpty, isRunning(image) {
@@ -264,7 +266,7 @@ package struct ImageStore {
         return tree >= 0 && flock(tree, LOCK_EX | LOCK_NB) < 0
     }
 
-    /// Removes data that has no name and isn't in use. During a pull, this is left for the next time.
+    /// Removes image data that has no name and isn't in use. Does nothing while a pull is in progress.
     package func clean() throws(CommandError) {
         guard FileStatus(paths.imagesDirectory) != nil else { return }
         let lock = try lock(LOCK_EX | LOCK_NB)
@@ -300,14 +302,14 @@ package struct ImageStore {
         _ = try UserNamespaceRun.removeTrees(over)
     }
 
-    /// A removal may be interrupted, and the next pull would take the rest for the whole. The parent stays the same, since moving a
-    /// directory needs the right to write to it.
+    /// Renames a directory before its removal, so that a pull doesn't mistake the remains of an interrupted removal for a
+    /// complete image. The parent stays the same, because moving a directory elsewhere needs write access to it.
     private func setAside(_ location: String) -> String {
         let aside = "\(FilePath.directory(of: location))/gone-\(UInt64.random(in: 0...(.max)))"
         return rename(location, aside) == 0 ? aside : location
     }
 
-    /// - Returns: the pinned images that orders still name.
+    /// Deletes the pins that are no longer needed, and returns the images that stay pinned.
     private func prunePinned() -> [StoredImage] {
         let files: [String] = FileBytes.names(in: paths.pinnedImagesDirectory).filter { !$0.contains(".") }
         let ordered = files.isEmpty ? [] : StoredOrders.images(in: paths)
@@ -325,9 +327,10 @@ package struct ImageStore {
         }
     }
 
-    // MARK: The disk
+    // MARK: Lock and origin files
 
-    /// - Returns: -1 where another process holds the lock and `kind` doesn't wait.
+    /// Takes the image store's lock, and returns its descriptor. Returns -1 if another process holds the lock and `kind` is
+    /// non-blocking.
     private func lock(_ kind: Int32) throws(CommandError) -> Int32 {
         let path = paths.imagesDirectory + "/lock"
         let file = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
@@ -337,17 +340,17 @@ package struct ImageStore {
         return -1
     }
 
-    /// Without the note, an image is only fetched again by `--pull`.
+    /// Records that the name's image came from its registry. Without this record, the image is fetched again only by `--pull`.
     func noteFetched(_ image: StoredImage, as name: ImageName) {
         unlink(originLink(name))
         symlink(image.digest, originLink(name))
     }
 
-    /// A link whose target is the digest that the name had in its registry.
+    /// Returns the path of a symlink whose target is the digest that the name had in its registry.
     package func originLink(_ name: ImageName) -> String { paths.imageFile(name) + ".fetched" }
 }
 
 extension StoredImage {
-    /// As people write it.
+    /// The image's name in its familiar short form, for display.
     package var title: String { (try? ImageName(parsing: name))?.familiar ?? name }
 }

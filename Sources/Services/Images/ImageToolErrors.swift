@@ -5,7 +5,7 @@ import HostSupport
 
 package enum ImageToolErrors {
     static func failure(_ said: String, _ source: ImageSource) -> CommandError {
-        // Names and addresses may hold any word, such as "x509" or "404".
+        // Remove names and addresses before matching, because they may contain any word, such as "x509" or "404".
         let lower = said.lowercased().split(separator: " ")
             .filter { word in source.registry.map { !word.contains($0.lowercased()) } ?? true }
             .filter { !$0.contains("://") }.joined(separator: " ")
@@ -67,9 +67,9 @@ package enum ImageToolErrors {
         return CommandError("cannot pull \(source.title): \(lastOutput(said))", fix: "check the name")
     }
 
-    /// The last message of a log in the form of `time=… level=… msg="…"`, or the last line.
+    /// Returns the last message of a log in the format `time=… level=… msg="…"`, or else the last line.
     package static func lastOutput(_ said: String) -> String {
-        // tar prints the cause before this closing line.
+        // Skip tar's summary line, because the cause is printed before it.
         let lines = said.split(separator: "\n").filter { !$0.hasSuffix("due to previous errors") }
         guard let line = lines.last.map(String.init) else {
             return "no reason was given"
@@ -77,7 +77,7 @@ package enum ImageToolErrors {
         guard let start = line.range(of: "msg=\"") else { return line.trimmingSpace }
         var text = String(line[start.upperBound...])
         if text.hasSuffix("\"") { text.removeLast() }
-        // Each caller has put its own words before the cause.
+        // Use only the last two parts, because each layer of the tool prefixes the cause with its own context.
         let parts = text.split(separator: "\\").joined().components(separatedBy: ": ")
         return parts.suffix(2).joined(separator: ": ")
     }

@@ -1,7 +1,7 @@
-// The logins and the proxy for `update:`. The runner has neither the user's session nor its variables, so mesh keeps both for as
-// long as a workload follows a tag of that repository.
+// Stores registry logins and proxy settings for `update:`. The runner has neither the user's session nor its environment, so mesh
+// stores both for as long as a workload follows a tag of that repository.
 //
-// Commands and scheduled updates run side by side, so each change reads the file again under a lock.
+// Commands and scheduled updates run concurrently, so each change rereads the file under a lock.
 
 import Glibc
 import HostClient
@@ -11,7 +11,8 @@ import SystemIO
 import Workloads
 
 package struct RegistryAccess {
-    /// A session that sets one variable of a group decides the whole group.
+    /// The groups of related variables. If the environment sets any variable of a group, the stored values of that whole group
+    /// are ignored.
     private static let variableGroups: [[String]] = [
         ["HTTP_PROXY", "http_proxy", "HTTPS_PROXY", "https_proxy"], ["NO_PROXY", "no_proxy"],
         ["SSL_CERT_FILE", "SSL_CERT_DIR"],
@@ -23,7 +24,7 @@ package struct RegistryAccess {
         self.paths = paths
     }
 
-    /// By repository. The login is under the key `login`, beside the variables.
+    /// The stored variables of each repository. The login is stored with them, under the key `login`.
     private var entries: [String: [String: String]] {
         let item: CBOR? = FileBytes.read(paths.registryAccessFile, followsLink: false).flatMap {
             try? CBOR(canonical: $0)
@@ -46,7 +47,7 @@ package struct RegistryAccess {
         RegistryLogin(encoded: entries[RegistryAccess.key(name)]?["login"])
     }
 
-    /// This process's variables, and the kept ones of each group that it lacks, as under sudo, cron or ssh.
+    /// Returns this process's variables, plus the stored ones of each group that it lacks, for example under sudo, cron or ssh.
     static func variables(own: [String: String], kept: [String: String]) -> [String: String] {
         variableGroups.reduce(into: [:]) { variables, group in
             let source: [String: String] = group.contains { own[$0] != nil } ? own : kept
@@ -54,7 +55,7 @@ package struct RegistryAccess {
         }
     }
 
-    /// Keeps this process's proxy, and the given login or the user's. Where it has none, the former one stays.
+    /// Stores this process's proxy settings, and the given login or else the user's. Stored values are retained if there is no new one.
     package func keep(_ given: RegistryLogin? = nil, for name: ImageName) throws(CommandError) {
         let login: RegistryLogin? = given ?? RegistryLogin.find(for: name)?.login
         try paths.makeImageDirectories()
@@ -67,13 +68,14 @@ package struct RegistryAccess {
         }
     }
 
-    /// Stops other processes from sweeping until this one ends. `mesh apply` keeps a login before an order follows its repository.
+    /// Stops other processes from removing unused entries until this process exits, because `mesh apply` stores a login before an
+    /// order uses its repository.
     package func suspendSweeps() {
         try? paths.makeImageDirectories()
         flock(open(paths.registryAccessLockFile, O_RDONLY | O_CREAT | O_CLOEXEC, 0o600), LOCK_SH)
     }
 
-    /// Runs `body` with the kept variables that this process lacks.
+    /// Runs `body` with the stored variables that this process lacks added to the environment.
     func using<Value>(_ name: ImageName, _ body: () throws(CommandError) -> Value) throws(CommandError)
         -> Value
     {
@@ -86,14 +88,14 @@ package struct RegistryAccess {
         return try body()
     }
 
-    /// Forgets the repositories that no workload follows any more.
+    /// Removes the entries of repositories that no workload follows any more.
     ///
     /// - Parameter removed: the workloads whose repositories are swept even while sweeps are suspended.
     package func sweep(after removed: [WorkloadSpec] = []) {
         guard FileStatus(paths.imagesDirectory) != nil else { return }
         try? change { entries in
             guard !entries.isEmpty else { return }
-            // The orders are read last, since an apply that has just ended has stored its own.
+            // Check the lock before reading the orders, so that the orders of an apply that has just finished are seen.
             let lock: CopiedFile? = try? CopiedFile(paths.registryAccessLockFile, O_RDONLY)
             let isSuspended: Bool = lock.map { flock($0.descriptor, LOCK_EX | LOCK_NB) != 0 } ?? false
             let swept: [String] =
@@ -108,7 +110,7 @@ package struct RegistryAccess {
         }
         flock(lock.descriptor, LOCK_EX)
         defer { flock(lock.descriptor, LOCK_UN) }
-        // A killed process may have left its draft, with logins in it.
+        // Delete the temporary file, which a killed process may have left with logins in it.
         unlink(paths.registryAccessFile + FileBytes.draftSuffix)
         let former: [String: [String: String]] = entries
         var changed: [String: [String: String]] = former

@@ -1,4 +1,4 @@
-// A user and a password for a registry, which no other process sees: skopeo reads them from a file in memory.
+// A user name and password for a registry. skopeo reads them from an in-memory file, so that no other process sees them.
 
 import Glibc
 import HostSupport
@@ -7,7 +7,7 @@ import SystemIO
 import Workloads
 
 package struct RegistryLogin {
-    /// `USER:PASSWORD` in Base64, as docker's file and HTTP have it.
+    /// `USER:PASSWORD` in Base64, as in Docker's config file and HTTP Basic authentication.
     let encoded: String
 
     package init(user: String, password: String) {
@@ -21,7 +21,7 @@ package struct RegistryLogin {
         self.encoded = encoded
     }
 
-    /// In the form of docker's own file.
+    /// Returns an in-memory file with the login, in the format of Docker's config file.
     func file(for registry: String) throws(CommandError) -> InheritedFile {
         let entry = JSON.object(["auth": .text(encoded)])
         let content = JSON.object([
@@ -34,9 +34,9 @@ package struct RegistryLogin {
 // MARK: - The user's logins
 
 extension RegistryLogin {
-    /// The login that podman, skopeo or docker has for an image, in the order in which skopeo looks.
+    /// Finds the login that podman, skopeo or docker has for an image, searching in the same order as skopeo.
     ///
-    /// - Returns: also whether skopeo finds it by itself, which it doesn't behind docker's `credsStore` or variable.
+    /// - Returns: the login, and whether skopeo finds it by itself, which it doesn't for Docker's `credsStore` or `DOCKER_AUTH_CONFIG`.
     static func find(for name: ImageName) -> (login: RegistryLogin, isKnownToSkopeo: Bool)? {
         let variables: [String: String] = ProcessEnvironment.environment()
         let home: String = variables["HOME"] ?? ""
@@ -62,7 +62,8 @@ extension RegistryLogin {
                 return (login, true)
             }
             if let login = RegistryLogin(encoded: entry?.value["auth"].text) { return (login, true) }
-            // docker leaves an empty entry for each login in its store. No other registry is a reason to open a keyring.
+            // Query `credsStore` only if there is an entry, which docker leaves empty for each stored login, so that other
+            // registries don't open a keyring.
             if let entry, let login = ask(content["credsStore"].text, for: entry.key) {
                 return (login, false)
             }
@@ -70,7 +71,8 @@ extension RegistryLogin {
         return nil
     }
 
-    /// The entry whose key names most of the image: its registry, in any of docker's spellings, or a path below that.
+    /// Returns the entry whose key matches the image most specifically: its registry, in any of Docker's spellings, or a path
+    /// below that.
     private static func member(of entries: JSON, for name: ImageName) -> JSON.Member? {
         guard case .object(let members) = entries else { return nil }
         func scope(_ key: String) -> String {
@@ -83,7 +85,7 @@ extension RegistryLogin {
             .max { scope($0.key).count < scope($1.key).count }
     }
 
-    /// Asks one of docker's credential helpers. One that waits for a passphrase is given up.
+    /// Queries one of Docker's credential helpers. A helper that waits for a passphrase is killed after 30 s.
     private static func ask(_ helper: String?, for server: String) -> RegistryLogin? {
         guard let helper, !helper.isEmpty, !helper.contains("/") else { return nil }
         let deadline: Int = MonotonicTime.awakeMilliseconds() + 30_000

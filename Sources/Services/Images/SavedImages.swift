@@ -10,7 +10,7 @@ import Workloads
 package struct SavedImages {
     package struct Image {
         package let source: ImageSource
-        /// As the file has it.
+        /// The image's name according to the file, if it has one.
         package let name: ImageName?
     }
 

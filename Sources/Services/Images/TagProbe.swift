@@ -1,4 +1,5 @@
-// Asks a registry for a tag's digest by HEAD, which registries with limits don't count as a pull. skopeo has no such command.
+// Queries a registry for a tag's digest with a HEAD request, which rate-limited registries don't count as a pull. skopeo has no
+// such command.
 
 import Glibc
 import HostSupport
@@ -9,9 +10,9 @@ import Workloads
 package enum TagProbe {
     package enum Answer: Equatable {
         case digest(String)
-        /// The registry wants a login, or another one.
+        /// The registry requires a login, or rejects the one that was sent.
         case refused
-        /// Only a pull can tell.
+        /// The digest can be determined only by pulling.
         case unknown
     }
 
@@ -51,7 +52,7 @@ package enum TagProbe {
         return answer ?? .unknown
     }
 
-    /// The header fields that answer a registry's challenge; nil where the service for its tokens can't be asked.
+    /// Returns the header fields that answer a registry's authentication challenge, or nil if its token service can't be queried.
     private static func authorization(_ challenge: String, _ basic: [String], for name: ImageName)
         -> [String]?
     {
@@ -62,7 +63,7 @@ package enum TagProbe {
         func value(_ key: String) -> String? {
             parts.dropLast().firstIndex { $0.hasSuffix(key + "=") }.map { parts[$0 + 1] }
         }
-        // A password never crosses a network in the clear.
+        // Require HTTPS for a remote token service, so that the password isn't sent in the clear.
         guard let realm = value("realm"),
             realm.hasPrefix("https://") || name.isLocal && realm.hasPrefix("http://")
         else { return nil }
@@ -77,7 +78,7 @@ package enum TagProbe {
         return ["Authorization: Bearer \(token)"]
     }
 
-    /// The fields reach curl through a file in memory, since they may hold a password.
+    /// Runs curl, and returns its output. The header fields are passed in an in-memory file, because they may contain a password.
     private static func curl(_ words: [String], _ fields: [String]) -> [UInt8]? {
         guard let file = try? InheritedFile(Array(fields.map { $0 + "\n" }.joined().utf8)) else { return nil }
         defer { withExtendedLifetime(file) {} }
@@ -89,7 +90,7 @@ package enum TagProbe {
         return (try? ToolRun.run(options + words)).flatMap { $0.hasSucceeded ? $0.output : nil }
     }
 
-    /// Whether the host's settings name the registry, so that skopeo may ask a mirror in its place.
+    /// Returns whether the host's `registries.conf` mentions the registry, in which case skopeo may use a mirror instead.
     private static func isRedirected(_ registry: String) -> Bool {
         let home: String = ProcessEnvironment.environment()["HOME"] ?? ""
         return ["/etc/containers/registries.conf", home + "/.config/containers/registries.conf"].contains {

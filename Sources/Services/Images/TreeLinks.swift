@@ -1,10 +1,10 @@
-// `mesh image-links NEW OTHER`: files of a newly unpacked image become hard links to the equal files of another image, so that a
-// layer's files lie on the disk once.
+// `mesh image-links NEW OTHER`: replaces files of a newly unpacked image with hard links to identical files of another image, so
+// that a layer's files are stored only once.
 //
 // Theory of operation
 //
-//   Each image keeps a whole tree of its own, which every release can run and remove. No workload writes to a tree: the
-//   overlay copies a file before it is changed. Two files are linked only where path, content, owner, mode, time and
+//   Each image keeps its own complete tree, which every release can run and remove. No workload writes to a tree, because
+//   the overlay copies a file before it is changed. Two files are linked only if path, content, owner, mode, time and
 //   attributes are all equal. No symbolic link is followed, and a file that can't be linked stays as it is.
 
 import CLinuxShims
@@ -15,12 +15,12 @@ import SystemIO
 package struct TreeLinks {
     /// The hidden subcommand that `ImageStore` starts.
     static let subcommand = "image-links"
-    /// cron and mail servers refuse their files there if those have several links.
+    /// The directories that are skipped, because cron and mail servers reject files there that have several hard links.
     private static let unlinked: Set<String> = ["/etc", "/var/spool", "/var/mail"]
     private static let depthMaximum = 64
     private static let flags = O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC
 
-    /// A link is made here first, and then takes the file's place at once.
+    /// The temporary path at which each link is created before it atomically replaces the file.
     private let draft: String
     private var buffers = ([UInt8](repeating: 0, count: 1 << 16), [UInt8](repeating: 0, count: 1 << 16))
 
@@ -34,7 +34,7 @@ package struct TreeLinks {
         exit(0)
     }
 
-    /// Closes both directories.
+    /// Recursively links the files below `new` to identical ones below `other`, and closes both descriptors.
     private mutating func link(_ new: Int32, to other: Int32, at path: String, depth: Int) {
         defer { for directory in [new, other] where directory >= 0 { close(directory) } }
         var directory = stat()
@@ -86,7 +86,7 @@ package struct TreeLinks {
         }
     }
 
-    /// Extended attributes, such as a program's capabilities; nil where they can't be read.
+    /// Returns a file's extended attributes, such as a program's capabilities, or nil if they can't be read.
     private mutating func attributes(of file: Int32) -> [[UInt8]: [UInt8]]? {
         let size = buffers.0.count
         let count = mesh_list_attributes(file, &buffers.0, size)

@@ -1,21 +1,21 @@
-// Edges as a graph: DOT for others' tools, and an SVG that a browser shows as it is.
+// Renders edges as a graph: in DOT for other tools, and as an SVG that a browser can show directly.
 //
 // Theory of operation of the layout
 //
-//   Callers stand left of whom they call. A node's column is the length of the longest way to it; an edge
-//   that closes a circle, as a depth-first walk meets it, doesn't count. Within a column, nodes are put in
-//   the order of the mean height of their neighbours, column by column to the right, back and again. An
-//   edge is a curve from the right side of one box to the left side of the other; one that leads back goes
-//   around below. Names come from peers: everything is escaped, and control characters are replaced.
+//   Callers are placed left of their callees. A node's column is the length of the longest path to it, ignoring
+//   the back edges that a depth-first search finds. Within a column, nodes are sorted by the mean height of their
+//   neighbours, in sweeps to the right, to the left and to the right again. An edge is a curve from the right
+//   side of one box to the left side of the other; a back edge curves below the boxes. Names come from peers,
+//   so everything is escaped, and control characters are replaced.
 
 import HostSupport
 
 package struct EdgeGraph {
     let edges: [Edge]
-    /// Names as shown, each once.
+    /// The distinct identities of the graph's nodes.
     private let names: [String]
     private let outside: Set<String>
-    /// For each edge, the indices of its two names.
+    /// For each edge, the indices of its two nodes in `names`.
     private let ends: [(from: Int, to: Int)]
 
     package init(_ edges: [Edge]) {
@@ -53,7 +53,7 @@ package struct EdgeGraph {
         return text + "}\n"
     }
 
-    /// A string of the DOT language, in which a backslash stays one.
+    /// Quotes a string for the DOT language, escaping quotes and backslashes.
     private static func dotQuoted(_ text: String) -> String {
         let escaped = Table.visible(text).map { $0 == "\"" || $0 == "\\" ? "\\\($0)" : "\($0)" }
         return "\"\(escaped.joined())\""
@@ -73,7 +73,7 @@ package struct EdgeGraph {
     private static let margin = 40
     private static let characterWidth = 8
 
-    /// The length of the longest path to each node, without the edges that close a cycle.
+    /// Returns each node's column: the length of the longest path to it, ignoring the edges that close a cycle.
     private func columns() -> [Int] {
         var callees = [[Int]](repeating: [], count: names.count)
         var isCalled = [Bool](repeating: false, count: names.count)
@@ -123,7 +123,7 @@ package struct EdgeGraph {
         return (finished.reversed(), closing)
     }
 
-    /// The nodes of each column, from its top down.
+    /// Returns the nodes of each column, from top to bottom.
     private func ordered(_ columns: [Int]) -> [[Int]] {
         var neighbours = [[Int]](repeating: [], count: names.count)
         for (from, to) in ends where from != to {
@@ -169,7 +169,7 @@ package struct EdgeGraph {
         return boxes
     }
 
-    /// Room for the labels of the edges that leave a column.
+    /// Returns the width of the gap after a column, which must fit the labels of the edges that leave it.
     private func gap(after column: Int, _ columns: [Int]) -> Int {
         let labels = zip(edges, ends).filter { columns[$0.1.from] == column }.map(\.0.label.count)
         return 60 + (labels.max() ?? 0) * 6
@@ -225,9 +225,9 @@ package struct EdgeGraph {
 
     private var boxHeightText: String { "\(EdgeGraph.boxHeight)" }
 
-    /// An edge's path, and where its label would best be.
+    /// Returns an edge's SVG path, and the preferred position of its label.
     ///
-    /// - Parameter number: how many edges between the same two were drawn before.
+    /// - Parameter number: how many edges between the same two nodes were drawn before.
     private static func curve(_ from: Box, _ to: Box, _ number: Int) -> (
         path: String, middle: (x: Int, y: Int)
     ) {
@@ -272,7 +272,7 @@ package struct EdgeGraph {
         """
     }
 
-    /// 1 to 5, by the logarithm of the bytes.
+    /// Returns an edge's stroke width, from 1 to 5, by the logarithm of its byte count.
     private static func thickness(_ edge: Edge) -> Int {
         var bytes = max(edge.bytesToCallee, edge.bytesToCaller)
         var thickness = 1
@@ -283,7 +283,7 @@ package struct EdgeGraph {
         return thickness
     }
 
-    /// Text for XML 1.0, in which most control characters can't be at all.
+    /// Escapes text for XML 1.0, and replaces control characters, most of which XML forbids.
     static func escaped(_ text: String) -> String {
         Table.visible(text).map { character in
             switch character {
@@ -298,13 +298,13 @@ package struct EdgeGraph {
     }
 }
 
-/// Keeps labels off each other: in rows, of which each takes a label only where it is free.
+/// Prevents labels from overlapping, by placing each in a row where its horizontal range is free.
 private struct LabelRows {
     private var taken: [Int: [Range<Int>]] = [:]
     private static let rowHeight = 12
     private static let baseline = 9
 
-    /// The height at which a label of that width is drawn: the nearest free one.
+    /// Reserves the horizontal range `width` in the free row nearest to `height`, and returns that row's y coordinate.
     mutating func place(_ width: Range<Int>, at height: Int) -> Int {
         let wanted = height / LabelRows.rowHeight
         for distance in 0..<20 {

@@ -1,7 +1,7 @@
-// The table of connections: flows added up by caller, callee and port. Pure, and bounded.
+// The table of connections: flows aggregated by caller, callee and port. Does no I/O, and is bounded in size.
 //
-// A flow is reported twice, once at each end, and either end's files may be gone or out of reach. So each end is added up by
-// itself, and what an edge shows is the larger of the two counts.
+// A flow is reported once by each end, and either end's files may be deleted or unreachable. So each end is counted separately,
+// and an edge shows the larger of the two counts.
 
 import HostClient
 import HostSupport
@@ -29,7 +29,7 @@ package struct Edge {
         fileprivate(set) var toCallee = 0
         fileprivate(set) var toCaller = 0
 
-        /// For some flows only the closing record remains, or only the fact that they are open.
+        /// The number of flows. For some, only the close record or the live entry remains, so the larger count is used.
         var flows: Int { max(opened, closed &+ live) }
         var isEmpty: Bool { flows == 0 && refused == 0 && denied == 0 }
     }
@@ -38,9 +38,9 @@ package struct Edge {
 
     package var flows: Int { larger(\.flows) }
     package var open: Int { larger(\.live) }
-    /// Flows that were allowed, and never opened.
+    /// The number of flows that were allowed but couldn't be opened.
     package var refused: Int { larger(\.refused) }
-    /// Refusals by a rule: one a session and decision, or one an attempt to leave the mesh.
+    /// The number of denials by a rule: one per session and decision, or one per attempt to leave the mesh.
     package var denied: Int { larger(\.denied) }
     package var bytesToCallee: Int { larger(\.toCallee) }
     package var bytesToCaller: Int { larger(\.toCaller) }
@@ -49,25 +49,26 @@ package struct Edge {
         (atCaller.isEmpty ? [] : ["caller"]) + (atCallee.isEmpty ? [] : ["callee"])
     }
 
-    /// A name that was only looked up has no known port.
+    /// The port and protocol, such as `80/tcp`, or `name` for a name that was only looked up and so has no port.
     package var service: String { port == 0 ? "name" : "\(port)/\(flowProtocol)" }
 }
 
 package struct EdgeTable {
     private var positions: [Key: Int] = [:]
     private var edges: [Edge] = []
-    /// The current line's key, kept to reuse its storage.
+    /// The current line's key, retained to reuse its storage.
     private var key = Key()
-    /// Records of edges beyond those that are kept.
+    /// The number of records that were dropped because the table was full.
     package private(set) var omitted = 0
-    /// Lines that aren't records.
+    /// The number of lines that aren't valid records.
     package private(set) var unreadable = 0
 
     package init() {}
 
     package static let edgesMaximum = 10_000
 
-    /// Caller, callee, port and protocol, hashed at once: an array would be hashed byte by byte.
+    /// The concatenated caller, callee, port and protocol. The bytes are hashed in one call, because an array would be hashed
+    /// byte by byte.
     private struct Key: Hashable {
         var bytes: [UInt8] = []
 
@@ -76,7 +77,7 @@ package struct EdgeTable {
         }
     }
 
-    /// Sorted by caller, callee and port.
+    /// The edges, sorted by caller, callee and port.
     package var sorted: [Edge] {
         edges.sorted {
             ($0.source, $0.destination, $0.port, $0.flowProtocol)
@@ -84,7 +85,9 @@ package struct EdgeTable {
         }
     }
 
-    /// - Parameter isLive: told by an admin socket: a flow that is open now, with its bytes so far.
+    /// Adds one record line to the table.
+    ///
+    /// - Parameter isLive: whether the line comes from an admin socket, and describes an open flow with its bytes so far.
     mutating func add(_ bytes: UnsafeRawBufferPointer, isLive: Bool = false) {
         guard let line = RecordLine(bytes) else {
             if RecordLine.isAside(bytes) { return }
@@ -119,7 +122,8 @@ package struct EdgeTable {
         if time > edges[position].last { edges[position].last = time }
     }
 
-    /// Nil, and counted, where there is no more room.
+    /// Returns the index of the line's edge, adding the edge if needed. If the table is full, counts the line as omitted and
+    /// returns nil.
     private mutating func position(of line: RecordLine) -> Int? {
         let isOutside = line.destination.isEmpty
         let destination = isOutside ? EdgeTable.host(line) : line.destination
@@ -141,21 +145,21 @@ package struct EdgeTable {
         return edges.count - 1
     }
 
-    /// The address without its port.
+    /// Returns the byte range of the destination address without its port.
     private static func host(_ line: RecordLine) -> Range<Int> {
         let range = line.destinationAddress
         let colon = line.bytes[range].lastIndex(of: UInt8(ascii: ":")) ?? range.upperBound
         return range.lowerBound..<colon
     }
 
-    /// Saturates at `Int.max`.
+    /// Adds two counts, saturating at `Int.max`.
     fileprivate static func sum(_ left: Int, _ right: Int) -> Int {
         let (sum, over) = left.addingReportingOverflow(right)
         return over ? Int.max : sum
     }
 }
 
-// MARK: - The tables of several hosts
+// MARK: - Merging the tables of several hosts
 
 extension EdgeTable {
     var report: JSON {
@@ -207,7 +211,7 @@ extension Edge.Tally {
 }
 
 extension Edge {
-    /// As people read it: without the trust domain.
+    /// Returns an identity's display name, without the trust domain.
     package static func name(_ identity: String) -> String {
         guard !identity.isEmpty else { return "outside/clients" }
         return (try? SPIFFEIdentity(parsing: identity))?.workload?.description ?? identity
@@ -224,6 +228,6 @@ extension Edge {
         return parts.joined(separator: ", ")
     }
 
-    /// Whether nothing ever went over it.
+    /// Whether the edge has only denied attempts, and no flows.
     var isOnlyDenied: Bool { flows == 0 && denied > 0 }
 }

@@ -1,4 +1,4 @@
-// The connections between workloads on all hosts, for `mesh edges` and the page.
+// Reports the connections between workloads on all hosts, for `mesh edges` and the web page.
 
 import HostClient
 import HostSupport

@@ -5,7 +5,7 @@ import Primitives
 import SystemIO
 import Workloads
 
-/// A flow's record, as its sidecar states it live and in its records file.
+/// A flow's record, as its sidecar reports it live or writes it to its records file.
 package struct Flow {
     package let json: JSON
 
@@ -27,38 +27,38 @@ package struct Flow {
         return parts.isEmpty ? "-" : parts.joined(separator: " ")
     }
 
-    /// `8080/tcp`.
+    /// The port and protocol, such as `8080/tcp`.
     var service: String { "\(json["port"].integer ?? 0)/\(json["protocol"].text ?? "?")" }
 
-    /// The name or port that was refused, where this tells of one.
+    /// The name or port that was refused, if the record is about a refusal.
     var tried: String? { json["tried"].text }
 
-    /// The workload at an end, without the namespace `default`; the address for an end outside the mesh.
+    /// Returns the workload at one end, omitting the namespace `default`, or the address for an end outside the mesh.
     func place(_ key: String) -> String {
         let end = json[key]
         let address = end["addr"].text ?? "?"
         let host = address.lastIndex(of: ":").map { String(address[..<$0]) } ?? address
         guard let identity = end["identity"].text, !identity.isEmpty else { return host }
         guard let name = (try? SPIFFEIdentity(parsing: identity))?.workload else { return identity }
-        // A gateway's flow has its client's address.
+        // For a gateway's flow, show the outside client's address instead of the gateway.
         if name == .gateway, json["flow_id"].text != nil { return host }
         return name.namespace == "default" ? name.name : name.description
     }
 
-    /// The record, with the sidecar that reported it.
+    /// Returns the record with the reporting workload and instance added.
     func json(toldBy workload: String, _ instance: String) -> JSON {
         json.adding(["workload": .text(workload), "instance": .text(instance)])
     }
 
-    /// The newest `count` records, oldest first.
+    /// Returns the newest `count` records, oldest first.
     package static func newest(_ count: Int, of records: [JSON]) -> [JSON] {
         records.map { ($0["time"].text ?? "", $0) }.sorted { $0.0 < $1.0 }.suffix(max(0, count)).map(\.1)
     }
 
-    /// `shop/web`, or `shop/web@b` where another host reported it.
+    /// The workload that reported the flow: `shop/web`, or `shop/web@b` if it is on another host.
     package var teller: String { (json["workload"].text ?? "-") + (json["host"].text.map { "@\($0)" } ?? "") }
 
-    /// The open flows of instances, each with the instance that reported it.
+    /// Returns the open flows of `instances`, each with the instance that reported it.
     package static func live(of instances: [Instance]) -> [(instance: Instance, flow: Flow)] {
         let answers = AdminClient.ask(instances.map { ($0.socket, .get("/flows")) })
         return zip(instances, answers).flatMap { instance, answer in
@@ -68,24 +68,26 @@ package struct Flow {
     }
 }
 
-/// Flows, a line each, in columns that a terminal has room for.
+/// A table of flows, one per line, with columns that fit a terminal.
 package struct FlowTable {
     private let isEnded: Bool
     private var table: Table
-    /// Times of this day need no date.
+    /// Today's date, which is omitted from times.
     private let today = WallTime.rfc3339(seconds: WallTime.currentSeconds()).prefix(10)
 
-    /// - Parameter ended: whether these have ended, so that how and why matters too.
+    /// - Parameter ended: whether the flows are closed, so that the table also shows when, how and why.
     package init(ended: Bool) {
         isEnded = ended
         let both = ["FROM", "TO", ">SENT", ">RECEIVED", ">AGE", "FLOW"]
         table = Table(ended ? ["TIME", "EVENT"] + both + ["REASON"] : both + ["SEEN BY"])
     }
 
+    /// Adds a flow's row.
+    ///
     /// - Parameter ends: the workloads whose sidecars report the flow.
     package mutating func add(_ flow: Flow, seenBy ends: [String]) {
         let cells = FlowTable.cells(flow, ends.first ?? "")
-        // SENT is from FROM to TO, whichever end tells it.
+        // Swap the counts of an inbound record, so that SENT always means from FROM to TO.
         let amounts = flow.json["direction"].text == "inbound" ? [cells[7], cells[6]] : [cells[6], cells[7]]
         let row =
             [flow.place("src"), flow.tried ?? "\(flow.place("dst")):\(flow.service)"] + amounts
@@ -96,7 +98,7 @@ package struct FlowTable {
                 : row + [ends.count > 1 ? "both ends" : ends.first ?? "-"])
     }
 
-    /// `14:03:59`, or `06-30 14:03` of another day.
+    /// Formats a time as `14:03:59`, or as `06-30 14:03` if it isn't today.
     private func time(_ text: String) -> String {
         guard text.count >= 19 else { return text }
         let clock = text.dropFirst(11)
@@ -106,7 +108,7 @@ package struct FlowTable {
 
     package var text: String { table.text }
 
-    /// A standalone line, for streaming output.
+    /// Formats a flow as a standalone line, for streaming output.
     package static func line(_ flow: Flow, seenBy workload: String) -> String {
         if flow.event == "gap" { return gapLine(flow, seenBy: workload) }
         let cells = cells(flow, workload).map(Table.visible)
@@ -116,7 +118,7 @@ package struct FlowTable {
             + (cells[10].isEmpty ? "\n" : ", \(cells[10])\n")
     }
 
-    /// A line that reports lost records.
+    /// Formats a line that reports lost records.
     static func gapLine(_ flow: Flow, seenBy workload: String) -> String {
         let json = flow.json
         let text =
@@ -127,7 +129,7 @@ package struct FlowTable {
 
     private static func cells(_ flow: Flow, _ workload: String) -> [String] {
         let json = flow.json
-        // The rule says why a flow was refused; the reason, why one ended.
+        // Show the rule for a denied flow, and otherwise the reason why the flow closed.
         let ending = json["reason"].text.flatMap { $0.isEmpty ? nil : $0 }
         let rule = json["rule"].text ?? ""
         let reason = flow.event == "denied" && !rule.isEmpty ? rule : ending ?? rule

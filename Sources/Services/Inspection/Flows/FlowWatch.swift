@@ -1,7 +1,7 @@
 import HostSupport
 import Workloads
 
-/// Follows the records files: what sidecars append, and files that are new.
+/// Follows the flow record files, including lines that sidecars append and files that are created later.
 package struct FlowWatch {
     private let reports: HostReports
     private let workload: String?
@@ -14,7 +14,7 @@ package struct FlowWatch {
         for file in StoredRecords.all(in: paths) { offsets[file.path] = FileStatus(file.path)?.size ?? 0 }
     }
 
-    /// The records that were written since the last call.
+    /// Returns the records that were written since the last call.
     package mutating func records() -> [JSON] {
         reports.records(workload).filter { !$0.isRotated }.flatMap { file in
             let (flows, end) = file.lines(from: offsets[file.path] ?? 0, atMost: 4 << 20)

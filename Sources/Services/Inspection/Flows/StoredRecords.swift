@@ -1,4 +1,4 @@
-// The records that sidecars leave: `records/NAMESPACE/NAME/INSTANCE.jsonl`, a JSON object a line.
+// A file of flow records that a sidecar writes: `records/NAMESPACE/NAME/INSTANCE.jsonl`, with one JSON object per line.
 
 import Glibc
 import HostSupport
@@ -7,14 +7,16 @@ import Workloads
 
 package struct StoredRecords {
     package let path: String
-    /// `namespace/name`.
+    /// The workload's name, as `namespace/name`.
     package let workload: String
     package let instance: String
 
-    /// Every records file, the last written first.
+    /// Returns all record files, the most recently written first.
     package static func all(in paths: MeshPaths) -> [StoredRecords] { all(under: paths.state + "/records") }
 
-    /// - Parameter root: a directory of namespaces.
+    /// Returns the record files below `root`, the most recently written first.
+    ///
+    /// - Parameter root: a directory with one subdirectory per namespace.
     package static func all(under root: String) -> [StoredRecords] {
         var files: [(modified: Int, file: StoredRecords)] = []
         for namespace in FileBytes.names(in: root) {
@@ -46,8 +48,8 @@ package struct StoredRecords {
             || (name.count >= 4 && instance.hasPrefix(name.lowercased()))
     }
 
-    /// The whole lines between `offset` and the end, at most `limit` bytes of them, and where they end.
-    /// Begins again where the file has become shorter: it was rotated.
+    /// Reads the complete lines after `offset`, up to `limit` bytes, and returns their flows and the new offset. Starts from the
+    /// beginning if the file has shrunk, which means that it was rotated.
     func lines(from offset: Int, atMost limit: Int) -> (flows: [Flow], end: Int) {
         let descriptor = open(path, O_RDONLY | O_CLOEXEC)
         guard descriptor >= 0 else { return ([], offset) }
@@ -64,16 +66,16 @@ package struct StoredRecords {
         return (flows, start + last + 1)
     }
 
-    /// The last records, from at most `bytes` of the file's end.
+    /// Returns the records in the last `bytes` of the file.
     package func tail(bytes: Int) -> [Flow] {
         guard let size = FileStatus(path)?.size else { return [] }
-        // Where the tail begins inside a line, that line isn't JSON and is passed over.
+        // If the range begins inside a line, that partial line isn't valid JSON and is skipped.
         return lines(from: max(0, size - bytes), atMost: bytes).flows
     }
 }
 
 extension StoredRecords {
-    /// The files of the mesh, and those below further directories, each once.
+    /// Returns mesh's own record files and those below `directories`, without duplicates.
     package static func all(in paths: MeshPaths, and directories: [String]) -> [StoredRecords] {
         var seen: Set<String> = []
         return ([paths.state + "/records"] + directories).flatMap(StoredRecords.all(under:)).filter {

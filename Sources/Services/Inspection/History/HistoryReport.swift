@@ -1,4 +1,4 @@
-// A selection of the domain's events, for `mesh history` and the page.
+// A selection of the domain's history events, for `mesh history` and the web page.
 
 import AgentLogic
 import HostClient
@@ -10,7 +10,7 @@ import Workloads
 
 package struct HistoryReport {
     private let names: [String]
-    /// The beginning of an RFC 3339 time.
+    /// The earliest time to include, as a prefix of an RFC 3339 timestamp.
     private let since: String?
     private let kinds: [String]
     private let host: String?
@@ -56,9 +56,9 @@ package struct HistoryReport {
         return CommandOutput(text: text, warning: notes.map { Table.visible("note: \($0)") + "\n" }.joined())
     }
 
-    /// A question wakes the runner, which has saved all that it knows before it takes the next one.
+    /// Makes the runner save its pending history: a request wakes it, and it saves before it handles the next one.
     ///
-    /// - Returns: the other hosts that answer.
+    /// - Returns: the domain's live hosts.
     private static func awaitRunner(_ paths: MeshPaths) -> [String] {
         guard let runner = try? RunnerClient(paths), (try? runner.list()) != nil else { return [] }
         return ((try? DomainHosts(runner)?.all()) ?? []).filter(\.isAlive).map(\.hostStatus.host)

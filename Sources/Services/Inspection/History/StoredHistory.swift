@@ -12,21 +12,21 @@ import Workloads
 package struct StoredHistory {
     package struct Event {
         package let entry: HistoryEntry
-        /// The host that has recorded it.
+        /// The host that recorded the event.
         package let recorder: String
 
-        /// The host that it is about.
+        /// The host that the event is about.
         package var host: String { entry.details["host"] ?? recorder }
     }
 
-    /// The oldest first.
+    /// The events, oldest first.
     package private(set) var events: [Event] = []
-    /// Hosts whose programs' output this one can't read.
+    /// The hosts whose programs' output is encrypted with keys that this host lacks.
     package private(set) var sealed: Set<String> = []
-    /// Pages that can't be read.
+    /// The paths of the history pages that can't be read.
     package private(set) var damaged: [String] = []
 
-    /// - Parameter isWhole: false for the events of this host alone.
+    /// - Parameter isWhole: false to read only this host's events.
     package init(_ paths: MeshPaths, isWhole: Bool = true) throws(CommandError) {
         guard access(paths.historyDirectory, R_OK | X_OK) == 0 || errno == ENOENT else {
             throw CommandError(
@@ -44,7 +44,7 @@ package struct StoredHistory {
     }
 
     private mutating func read(_ directory: String, of host: String, _ reader: SealKey?) {
-        // An entry that has moved to another page may be in both for a moment.
+        // Remove duplicates, because an entry that has moved to another page may briefly be in both.
         var found: [HistoryEntry.Identity: HistoryEntry] = [:]
         for name in FileBytes.names(in: directory) where Int(name) != nil {
             let bytes = FileBytes.read("\(directory)/\(name)", limit: Limits.sharedPageBytesMaximum)
@@ -63,14 +63,14 @@ package struct StoredHistory {
 }
 
 extension ImageHost {
-    /// This host's name in its domain, or else that of the machine.
+    /// Returns this host's name in its domain, or else the machine's name.
     package static func name(_ paths: MeshPaths) -> String {
         ownName(paths) ?? WorkloadName.hostLabel(HostUsage.machineName)
     }
 }
 
 extension StoredHistory.Event {
-    /// Whether a name, `NAMESPACE/NAME`, `NAMESPACE/*` or a namespace means its workload.
+    /// Returns whether `text` matches the event's workload, as a name, `NAMESPACE/NAME`, `NAMESPACE/*` or a namespace.
     package func isAbout(_ text: String) -> Bool {
         let name = MeshNames.dashed(text)
         let space = name.hasSuffix("/*") ? String(name.dropLast(2)) : name
@@ -113,6 +113,6 @@ extension StoredHistory.Event {
 }
 
 extension WallTime {
-    /// To the second.
+    /// The time in RFC 3339 format, in whole seconds.
     package var shortText: String { WallTime.rfc3339(seconds: Int(seconds)) }
 }

@@ -1,4 +1,4 @@
-// How the domain's work is spread over its living hosts, for `mesh hosts`.
+// How the domain's instances are distributed over its live hosts, for `mesh hosts`.
 
 import AgentLogic
 import HostClient
@@ -7,9 +7,9 @@ import Placement
 import Workloads
 
 struct HostBalance {
-    /// Empty where this host takes no part in placing work.
+    /// The statuses of the live hosts; empty if this host doesn't take part in scheduling.
     private let statuses: [HostStatus]
-    /// The hosts whose heartbeats have stopped. Their nodes' sessions take far longer to end.
+    /// The hosts whose heartbeats have stopped. Their nodes' sessions take far longer to time out.
     let silent: Set<String>
 
     init(_ paths: MeshPaths) {
@@ -20,12 +20,12 @@ struct HostBalance {
 
     func instances(on host: String) -> Int? { status(of: host)?.instanceCount }
 
-    /// Nil unless it is acute.
+    /// Returns the cause of a host's resource pressure, or nil unless the pressure is acute.
     func pressure(on host: String) -> HostPressure.Cause? {
         status(of: host)?.details.pressure.flatMap { $0.isAcute ? $0.cause : nil }
     }
 
-    /// `3`, `0, drained`, `1, disk nearly full`.
+    /// Returns a host's instance count and condition, such as `3`, `0, drained` or `1, disk nearly full`.
     func text(of host: String) -> String {
         guard let status = status(of: host) else { return "-" }
         let trouble = pressure(on: host).map { $0 == .disk ? "disk nearly full" : "memory under pressure" }
@@ -37,6 +37,6 @@ struct HostBalance {
 }
 
 extension HostStatus {
-    /// The number of instances, without mesh's own.
+    /// The number of instances, excluding mesh's own.
     package var instanceCount: Int { assignments.keys.count { $0.workload.namespace != "mesh" } }
 }

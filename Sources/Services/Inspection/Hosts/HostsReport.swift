@@ -1,4 +1,4 @@
-// The hosts that the node knows, for `mesh hosts` and the page.
+// Reports the hosts that the node knows, for `mesh hosts` and the web page.
 
 import HostClient
 import HostSupport

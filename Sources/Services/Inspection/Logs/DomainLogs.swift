@@ -1,10 +1,10 @@
-// The lines of all hosts that are asked, merged by their times and printed. A host alone is a domain of one.
+// Merges the log lines of all queried hosts by time, and prints them. A standalone host is treated as a domain of one.
 //
 // Theory of operation
 //
-//   Each host sends its lines in their order. The earliest one is printed once every host has a line waiting, or has said
-//   that it has no more for now. A host's lines are read only when its last ones are printed, so memory stays small. While
-//   following, a fresh line waits a moment for earlier ones of other hosts.
+//   Each host sends its lines in order. The earliest line is printed once every host has a line queued, or has reported
+//   that it has no more for now. A host's lines are read only when its queue is empty, so memory use stays small. While
+//   following, a new line is held briefly in case other hosts have earlier ones.
 
 import Glibc
 import HostClient
@@ -25,10 +25,10 @@ final class DomainLogs {
 
     private static let holdMilliseconds = 250
     private static let batchBytes = 64 << 10
-    /// A longer tail isn't counted across hosts: each host sends the requested number of lines.
+    /// The longest tail that is counted across hosts. For a longer one, each host sends the requested number of lines.
     private static let tailMaximum = 100_000
 
-    /// Returns once each host has said which logs it has, or has failed.
+    /// Starts the queries, and returns once each host has reported which logs it has, or has failed.
     init(_ selection: LogSelection, _ view: DomainView, _ printer: OutputPrinter) throws {
         self.selection = selection
         self.view = view
@@ -48,10 +48,12 @@ final class DomainLogs {
         tail = TailFilter(keeping: last, of: lines)
     }
 
-    /// - Parameter goesOn: asked while following, when no log is being written.
+    /// Prints the merged lines, and follows the logs if that was requested.
+    ///
+    /// - Parameter goesOn: called when no log is being written; returns whether to keep following.
     func write(to output: LogsReport.Output, goesOn: () -> Bool) throws {
         while true {
-            // Check before reading, so that everything written until then is read.
+            // Decide whether to continue before reading, so that everything written up to that moment is still read.
             let follows =
                 selection.follows && isBeforeEnd(WallTime.current().rfc3339.utf8)
                 && (own?.isWritten == true || streams.contains(where: \.isWritten) || goesOn())
@@ -67,7 +69,7 @@ final class DomainLogs {
                 usleep(50_000)
                 continue
             }
-            // Other hosts' lines end the wait, so only this host's own logs and held lines need a short one.
+            // Lines from other hosts interrupt the wait, so a short timeout is needed only for this host's own logs and for held lines.
             let isIdle: Bool = !isHeld && own?.origins.isEmpty != false
             receive(from: calls.open.filter { stream(of: $0).lines.isEmpty }, milliseconds: isIdle ? 500 : 50)
         }
@@ -76,7 +78,7 @@ final class DomainLogs {
         }
     }
 
-    /// - Returns: whether a line is held back.
+    /// Prints the queued lines in time order, and returns whether a recent line is being held back.
     private func printEarliest(holds: Bool, to output: LogsReport.Output) throws -> Bool {
         let now = MonotonicTime.awakeMilliseconds()
         let fresh = Array(
@@ -121,9 +123,9 @@ final class DomainLogs {
 
     // MARK: Reading
 
-    /// Reads until each host has a line waiting, or no more for now.
+    /// Reads until each host has a line queued, or has no more for now.
     ///
-    /// - Parameter wholly: until each has no more.
+    /// - Parameter wholly: reads until no host has any more lines.
     private func fill(wholly: Bool = false) {
         while case let wanted = streams.filter({ $0.isBehind && (wholly || $0.lines.isEmpty) }),
             !wanted.isEmpty
@@ -176,7 +178,7 @@ final class DomainLogs {
 
     private func stream(of host: String) -> LogStream {
         if let known = streams.first(where: { $0.host == host }) { return known }
-        // The host was silent at the start.
+        // Create a stream for a host that wasn't responding at the start.
         let stream = LogStream(host)
         stream.isBehind = false
         stream.hasFailed = true

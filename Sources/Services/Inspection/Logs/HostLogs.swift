@@ -1,4 +1,4 @@
-// The selected lines of this host's logs, for the command that is typed here or for another host.
+// Reads the selected lines of this host's logs, for a local command or for another host.
 
 import Glibc
 import HostClient
@@ -9,13 +9,13 @@ import Primitives
 import SystemIO
 import Workloads
 
-/// The first byte of a message to a host that reads logs.
+/// The type byte that starts each message to a host that is reading logs.
 enum LogFrame: UInt8 {
-    /// A `LogOrigin`, which has the next number.
+    /// Announces a `LogOrigin`, which gets the next origin number.
     case origin
-    /// Lines of an origin's number, a space and an entry.
+    /// Log entries, one per line, each preceded by its origin's number and a space.
     case entries
-    /// All that is written was sent: `written`, `missed`, and the host's `time`.
+    /// Everything written so far has been sent. The payload has `written`, `missed`, and the host's `time`.
     case pause
 }
 
@@ -41,7 +41,7 @@ package final class HostLogs {
         let filter = try selection.grep.map { (text) throws(CommandError) in
             try LogFilter(text, ignoresCase: selection.ignoresCase)
         }
-        // Each file of each log is open.
+        // Raise the open file limit, because every file of every log is held open.
         var limit = rlimit()
         getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit)
         limit.rlim_cur = max(limit.rlim_cur, min(limit.rlim_max, 1 << 16))
@@ -54,7 +54,7 @@ package final class HostLogs {
     var isWritten: Bool { directories.contains(where: \.isWritten) }
     var hasMissed: Bool { output.hasMissed }
 
-    /// The next entry, and the number of its origin; nil where there is none now.
+    /// Returns the next entry and the number of its origin, or nil if there is none at the moment.
     func next() -> (line: OutputLine, directory: Int)? {
         while let (line, directory) = output.next() {
             if !line.time.lexicographicallyPrecedes(starts[directory]) { return (line, directory) }
@@ -62,7 +62,8 @@ package final class HostLogs {
         return nil
     }
 
-    /// When the workload got its image's files on this host, as a log writes times. A launch records that before its program starts.
+    /// Returns when the workload's container files were created on this host, in the log's time format. The launcher records that
+    /// before its program starts.
     private func start(of workload: String) -> [UInt8] {
         guard selection.isOfCurrentFiles, let name = try? WorkloadName(argument: workload) else { return [] }
         let changes: String = paths.managedChangesDirectory(name)
@@ -76,7 +77,7 @@ package final class HostLogs {
         return Array(WallTime(milliseconds: time).rfc3339.utf8)
     }
 
-    /// Looks for more lines, and now and then for instances that are new.
+    /// Checks for new lines, and every 500 ms for new instances.
     func wake() {
         output.wake()
         if MonotonicTime.awakeMilliseconds() >= nextCheckAt {
@@ -94,7 +95,8 @@ package final class HostLogs {
         let kept = candidates.isEmpty ? [] : (try? RunnerClient(paths)?.list()) ?? []
         var found: [OutputDirectory] = []
         for directory in candidates {
-            // Directories have no fixed instance. One that nobody writes may be of any that has ended.
+            // Match by the writing process, because log directories aren't tied to an instance. One without a writer may belong
+            // to any exited instance.
             let writer = directory.writer ?? 0
             let numbers = kept.filter {
                 $0.workload.description == directory.workload && $0.process == writer
@@ -134,7 +136,8 @@ package final class HostLogs {
                 hasSent = false
             }
             guard selection.follows else { return }
-            // A host may serve hundreds of quiet logs. Their pause is shorter than the time that the reader holds a line.
+            // Poll quiet logs less often, because a host may serve hundreds. The interval stays below the time for which the
+            // reader holds a line.
             try pause(MonotonicTime.awakeMilliseconds() - sentAt > 2_000 ? 200 : 50)
             wake()
         }

@@ -1,10 +1,11 @@
-// `mesh logs --grep`: an extended regular expression. Words that every match has are searched first, which is much faster.
+// `mesh logs --grep`: an extended regular expression. Literal substrings that any match must contain are searched first, which is
+// much faster.
 
 import Glibc
 import HostSupport
 
 package final class LogFilter {
-    /// A line that matches has one of these; empty where nothing is known.
+    /// Literal substrings of which every matching line contains at least one; empty if none are known.
     let needles: [[UInt8]]
     private var compiled = regex_t()
 
@@ -27,7 +28,7 @@ package final class LogFilter {
     deinit { regfree(&compiled) }
 
     package func matches(_ text: ArraySlice<UInt8>) -> Bool {
-        // The range says where it ends, so it may hold any byte.
+        // REG_STARTEND takes the text's length from the range, so the text may contain any byte.
         var range = regmatch_t(rm_so: 0, rm_eo: regoff_t(text.count))
         return (text + [0]).withUnsafeBytes {
             regexec(&compiled, $0.baseAddress!.assumingMemoryBound(to: CChar.self), 1, &range, REG_STARTEND)
@@ -35,7 +36,7 @@ package final class LogFilter {
         }
     }
 
-    /// The longest run of plain characters in each alternative; none where a group or a class makes that doubtful.
+    /// Returns the longest literal substring of each alternative, or none if a group or a character class makes that uncertain.
     static func needles(of pattern: [UInt8]) -> [[UInt8]] {
         var (found, best, run): ([[UInt8]], [UInt8], [UInt8]) = ([], [], [])
         var rest = pattern[...]
@@ -61,7 +62,7 @@ package final class LogFilter {
                 rest = rest.dropFirst(inside.count + 2)
                 endRun()
             case "*", "?", "{", "+":
-                // The character before it may be missing.
+                // Drop the character before a quantifier, because a match may not contain it.
                 _ = run.popLast()
                 if byte == UInt8(ascii: "{") { rest = rest.drop { $0 != UInt8(ascii: "}") }.dropFirst() }
                 endRun()

@@ -1,21 +1,21 @@
-// The workloads that the arguments of `mesh logs` mean.
+// Resolves the arguments of `mesh logs` to workload patterns.
 
 import HostSupport
 import Workloads
 
 struct LogNames {
-    /// For `LogSelection`.
+    /// The resulting patterns, for `LogSelection`.
     private(set) var patterns: [String] = []
-    /// Whether several workloads may be meant.
+    /// Whether the patterns may match several workloads.
     private(set) var isGroup: Bool
-    /// Whether this host alone has them.
+    /// Whether the workloads exist only on this host.
     private(set) var isHere = true
 
     /// - Parameters:
-    ///   - names: none for the compose project of this directory, or for all where it has none.
+    ///   - names: the arguments. If empty, the current directory's compose project is selected, or all workloads if it has none.
     ///   - here: the workloads that have logs on this host, or run here.
-    ///   - shared: those that other hosts may have.
-    ///   - applied: the workloads of a file; of this directory's for nil.
+    ///   - shared: the workloads that other hosts may have.
+    ///   - applied: returns the workloads of a file, or of the current directory's project for nil.
     init(_ names: [String], here: Set<String>, shared: Set<String>, applied: (String?) -> [String])
         throws(CommandError)
     {

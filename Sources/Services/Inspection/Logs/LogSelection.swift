@@ -6,19 +6,19 @@ import HostSupport
 import Workloads
 
 package struct LogSelection {
-    /// `shop/web`, `shop/web.2`, `shop/*`, `*/web`.
+    /// The workload patterns, such as `shop/web`, `shop/web.2`, `shop/*` or `*/web`.
     package var patterns: [String]
     package var last: Int?
-    /// `2026-03-01T12:34:56`, or with milliseconds.
+    /// The earliest time to include, as `2026-03-01T12:34:56`, optionally with milliseconds.
     package var since: String?
     package var only: OutputLine.Stream?
     package var program: String?
     package var grep: String?
     package var ignoresCase = false
     package var follows = false
-    /// Only lines before this time, in the form of `since`. The asking host applies it.
+    /// Only lines before this time are selected. The format is that of `since`, and the requesting host applies the limit.
     package var until: String?
-    /// Whether the output of removed and replaced containers is left out, as docker has none of it.
+    /// Whether the output of removed and replaced containers is omitted, as it is in Docker.
     package var isOfCurrentFiles: Bool = false
 
     package init(
@@ -39,7 +39,9 @@ package struct LogSelection {
         patterns.contains { fnmatch(InstanceName($0).workload, workload, 0) == 0 }
     }
 
-    /// - Parameter numbers: of the instances that a directory may be of.
+    /// Returns whether a log directory matches a pattern.
+    ///
+    /// - Parameter numbers: the numbers of the instances to which the directory may belong.
     func matches(_ workload: String, numbers: [UInt32]) -> Bool {
         patterns.map(InstanceName.init).contains { name in
             fnmatch(name.workload, workload, 0) == 0 && name.number.map(numbers.contains) ?? true
@@ -73,24 +75,24 @@ extension LogSelection {
 
 /// A log directory on some host.
 package struct LogOrigin: Equatable {
-    /// Tells it from the host's other directories.
+    /// The directory's path, which distinguishes it from the host's other log directories.
     let path: String
     let workload: String
-    /// The number of the instance that writes it, from 0 on.
+    /// The zero-based number of the instance that writes the log.
     var number: UInt32 = 0
     var program: String?
-    /// Nil outside a domain.
+    /// The host that has the log; nil outside a domain.
     var host: String?
     var isHere = true
 
-    /// `web`, `shop/web.2@b`, `web:worker`.
+    /// Returns the prefix label of the log's lines, such as `web`, `shop/web.2@b` or `web:worker`.
     func label(withNamespace: Bool) -> String {
         (withNamespace ? workload : String(workload.drop { $0 != "/" }.dropFirst()))
             + (number == 0 ? "" : ".\(UInt64(number) + 1)")
             + (program.map { ":\($0)" } ?? "") + (host.map { "@\($0)" } ?? "")
     }
 
-    /// `web-1`, as docker compose has it.
+    /// Returns the label that docker compose would use, such as `web-1`.
     func containerLabel(among labels: [String: String]) -> String {
         let name: String = program ?? String(workload.drop { $0 != "/" }.dropFirst())
         return (labels[name] ?? name + "-#").replacing("#", with: "\(UInt64(number) + 1)")

@@ -6,22 +6,22 @@ import SystemIO
 import Workloads
 
 final class LogStream {
-    /// Nil for the local host.
+    /// The host that sends the lines; nil for the local host.
     let host: String?
     private var queue: ArraySlice<(line: OutputLine, origin: Int)> = []
-    /// When the last of them came.
+    /// When the current batch of queued lines began to arrive, in monotonic milliseconds.
     private(set) var arrivedAt = 0
-    /// More lines are known to come at once.
+    /// Whether the host is known to have more lines ready.
     var isBehind = true
     var isWritten = false
     var hasMissed = false
-    /// Whether its failure was told, and it hasn't answered since.
+    /// Whether the host's failure was reported, and it hasn't responded since.
     var hasFailed = false
     /// Maps the host's origin numbers to the numbers used across all hosts.
     var origins: [Int] = []
-    /// The time of the newest line, and how many have it.
+    /// The time of the newest line, and the number of lines with that time.
     private var newest: (time: [UInt8], count: Int)?
-    /// Lines that come a second time.
+    /// The number of lines to skip because they are sent again after resuming.
     private var repeated = 0
 
     init(_ host: String?) { self.host = host }
@@ -36,7 +36,7 @@ final class LogStream {
 
     func take() -> (line: OutputLine, origin: Int)? { queue.popFirst() }
 
-    /// - Parameter bytes: of `LogFrame.entries`.
+    /// Queues the lines in the payload of a `LogFrame.entries` message.
     func add(entries bytes: ArraySlice<UInt8>) {
         isBehind = true
         for entry in bytes.split(separator: UInt8(ascii: "\n")) {
@@ -58,7 +58,7 @@ final class LogStream {
         }
     }
 
-    /// - Parameter state: of `LogFrame.pause`.
+    /// Handles the payload of a `LogFrame.pause` message.
     func pause(_ state: JSON) {
         isBehind = false
         hasFailed = false
@@ -67,7 +67,7 @@ final class LogStream {
         if newest == nil { newest = state["time"].text.map { (Array($0.utf8), 0) } }
     }
 
-    /// The remainder of a selection, for a new call.
+    /// Returns the selection for a new call that resumes after the last received line.
     func resuming(_ selection: LogSelection) -> LogSelection {
         origins = []
         guard let newest else { return selection }

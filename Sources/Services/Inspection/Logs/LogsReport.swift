@@ -1,4 +1,4 @@
-// The output of the workloads that some names mean, for `mesh logs`, the page and the Docker API.
+// Prints the logs of the named workloads, for `mesh logs`, the web page and the Docker API.
 
 import HostClient
 import HostSupport
@@ -6,30 +6,32 @@ import Identity
 import Workloads
 
 package struct LogsReport {
-    /// Takes the programs' lines, and mesh's remarks on them. While following it is also called without any, and may throw to stop.
+    /// Receives the programs' lines and mesh's own notices. While following, it is also called with neither, and may throw to stop.
     package typealias Output = (_ text: [UInt8], _ remarks: String) throws -> Void
 
     private let wanted: LogSelection
     private let hosts: HostSelection
     private let form: OutputPrinter.Form
     package var isTerminal: Bool = false
-    /// Whether each line begins with its workload; nil for only where there may be several.
+    /// Whether each line begins with its workload's name; nil to add it only if there may be several workloads.
     package var namesWorkloads: Bool?
     /// Whether the lines have docker compose's prefixes, and a missing log is no error.
     package var followsCompose: Bool = false
     /// docker compose's prefixes, by the name of the workload or program. `#` stands for the replica's number.
     package var containerLabels: [String: String] = [:]
-    /// See `LogNames`.
+    /// Returns the workloads of a file. See the `applied` parameter of `LogNames`.
     package var workloadsOfFile: (String?) -> [String] = { _ in [] }
 
-    /// - Parameter wanted: its patterns are names as a person types them.
+    /// - Parameter wanted: the selection, whose patterns are names as the user typed them.
     package init(_ wanted: LogSelection, hosts: HostSelection, as form: OutputPrinter.Form) {
         self.wanted = wanted
         self.hosts = hosts
         self.form = form
     }
 
-    /// - Returns: the exit code, which is 1 where a host's part is missing.
+    /// Writes the logs to `output`.
+    ///
+    /// - Returns: the exit code, which is 1 if a host's lines are missing.
     package func write(_ paths: MeshPaths, to output: Output) throws -> Int32 {
         var view = try DomainView(knowing: hosts, paths)
         let running = Instance.directories(in: paths).map {
@@ -88,7 +90,7 @@ package struct LogsReport {
         } catch { return error }
     }
 
-    /// The directories of the one workload that is meant.
+    /// Returns the log directories of the single workload that `name` matches.
     package static func directories(of name: String, in paths: MeshPaths) throws(CommandError)
         -> [OutputDirectory]
     {

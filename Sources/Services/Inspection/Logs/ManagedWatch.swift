@@ -1,4 +1,5 @@
-// Whether `mesh logs -f` goes on while no log is written: a managed workload may be starting again, or moving to another host.
+// Decides whether `mesh logs -f` continues while no log is being written, because a managed workload may be restarting or moving
+// to another host.
 
 import AgentLogic
 import HostClient

@@ -1,4 +1,4 @@
-// The entries of this host's instances, in the order of their times.
+// Merges the log entries of this host's instances in time order.
 
 import HostSupport
 import Primitives
@@ -12,12 +12,12 @@ struct MergedOutput {
     private let filter: LogFilter?
     /// Entries older than this are skipped.
     private let since: [UInt8]?
-    /// Nil for both streams.
+    /// The only stream to include; nil for both.
     private let only: OutputLine.Stream?
 
     /// - Parameters:
-    ///   - last: how many lines of each workload at most; nil for all.
-    ///   - since: `2026-03-01T12:34:56`
+    ///   - last: the maximum number of lines of each workload; nil for all.
+    ///   - since: the earliest time to include, such as `2026-03-01T12:34:56`.
     init(
         _ directories: [OutputDirectory], last: Int?, since: [UInt8]?, only: OutputLine.Stream? = nil,
         filter: LogFilter? = nil
@@ -42,7 +42,7 @@ struct MergedOutput {
         let second = since.flatMap {
             WallTime.seconds(rfc3339: String(decoding: $0.prefix(19), as: UTF8.self) + "Z")
         }
-        // The kernel's times of files lag a little.
+        // Allow two seconds of slack, because the kernel's file timestamps lag a little.
         readers.append(OutputReader(directory, filter: filter, since: second.map { $0 - 2 }))
     }
 
@@ -53,10 +53,10 @@ struct MergedOutput {
 
     var hasMissed: Bool { readers.contains(where: \.hasMissed) }
 
-    /// Checks the idle readers again.
+    /// Makes `next` check the idle readers again.
     mutating func wake() { idle = [] }
 
-    /// The next entry, and the number of its directory; nil where there is none now.
+    /// Returns the next entry and the number of its directory, or nil if there is none at the moment.
     mutating func next() -> (line: OutputLine, directory: Int)? {
         while let index = earliest(), let line = readers[index].take() {
             if isWanted(line), tail.keeps(line, of: readers[index].directory.workload, from: index) {
@@ -81,10 +81,10 @@ struct MergedOutput {
     }
 }
 
-/// Passes over all but the last lines of each workload.
+/// Skips all but the last lines of each workload.
 struct TailFilter {
     private var skipped: [String: Int] = [:]
-    /// By directory.
+    /// The line counter of each log directory, keyed by its number.
     private var counts: [Int: LineCount] = [:]
 
     init(keeping last: Int = 0, of lines: [String: Int] = [:]) {
@@ -95,7 +95,7 @@ struct TailFilter {
         guard !skipped.isEmpty, let before = skipped[workload] else { return true }
         let left = before - counts[directory, default: LineCount()].add(line)
         skipped[workload] = left > 0 ? left : nil
-        // Keep the notice of a run's end if it completed the last skipped line.
+        // Retain the notice of a program's exit if it completed the last skipped line.
         return line.stream == .mesh && left <= 0
     }
 }
@@ -104,7 +104,7 @@ struct TailFilter {
 struct LineCount {
     private var begun: Set<OutputLine.Stream> = []
 
-    /// - Returns: how many lines end with this entry.
+    /// Counts an entry, and returns how many lines it completes.
     mutating func add(_ line: OutputLine) -> Int {
         guard line.stream != .mesh else {
             defer { begun = [] }

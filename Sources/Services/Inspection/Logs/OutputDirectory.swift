@@ -1,4 +1,4 @@
-// Where the output of workloads is kept: `logs/NAMESPACE/NAME/0`, `1`, …, one for each instance that ran beside others.
+// A directory that holds a workload's log: `logs/NAMESPACE/NAME/0`, `1`, …, with one for each concurrently running instance.
 
 import Glibc
 import HostSupport
@@ -7,7 +7,7 @@ import Workloads
 
 package struct OutputDirectory {
     let path: String
-    /// `namespace/name`.
+    /// The workload's name, as `namespace/name`.
     package let workload: String
 
     /// The program's name, if the workload has several.
@@ -16,7 +16,7 @@ package struct OutputDirectory {
         return name.firstIndex(of: ".").map { String(name[name.index(after: $0)...]) }
     }
 
-    /// Every directory of this user's; root's command sees those of users whom root's launcher served, too.
+    /// Returns all of this user's log directories. For root, this includes those of the users for whom its launcher ran workloads.
     package static func all(in paths: MeshPaths) -> [OutputDirectory] {
         var states = [paths.state]
         if geteuid() == 0 {
@@ -35,7 +35,7 @@ package struct OutputDirectory {
         }
     }
 
-    /// Whether a launcher writes there now.
+    /// Whether a launcher is currently writing to the directory.
     var isWritten: Bool { writer != nil }
 
     /// The launcher that writes to the directory.
@@ -43,7 +43,7 @@ package struct OutputDirectory {
         let lock = open(path + "/" + MeshPaths.outputLockName, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK)
         guard lock >= 0 else { return nil }
         defer { close(lock) }
-        // Asks whether a lock for reading could be had, without taking it.
+        // Find the lock's holder with F_GETLK, without taking the lock.
         var asked = flock()
         asked.l_type = Int16(F_RDLCK)
         asked.l_whence = Int16(SEEK_SET)
@@ -68,11 +68,11 @@ package struct OutputDirectory {
 final class OutputFile {
     let descriptor: Int32
     let identity: FileIdentity
-    /// Seconds since 1970.
+    /// The modification time, in seconds since 1970.
     let modified: Int
 
     init?(_ path: String) {
-        // Another user's directory may hold anything: a link or a pipe isn't a log file.
+        // Accept only a regular file, because another user's directory may contain a symlink or a FIFO instead.
         descriptor = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK)
         var status = stat()
         guard let identity = FileIdentity(descriptor: descriptor), fstat(descriptor, &status) == 0,

@@ -1,4 +1,4 @@
-// Entries of a log as the text that they were: pieces of a line are joined, and lines of several streams stay whole.
+// Converts log entries back to text. Fragments of a line are joined, and lines of different streams aren't interleaved.
 
 import HostSupport
 import Workloads
@@ -15,18 +15,18 @@ package struct OutputPrinter {
     private let form: Form
     /// Whether `text` and `remarks` are shown together on a terminal.
     private let isTerminal: Bool
-    /// Lines whose end hasn't come, with the time of their beginning.
+    /// The unfinished line of each source, with the time at which it began.
     private var parts: [Source: (time: ArraySlice<UInt8>, text: [UInt8])] = [:]
     /// The source whose unfinished line has been partly printed.
     private var open: Source?
-    /// For standard output.
+    /// The pending text for standard output.
     private(set) var text: [UInt8] = []
-    /// Mesh's own words, for standard error: the program's output stays as it was.
+    /// mesh's own notices for standard error, which are separate so that the program's output stays unchanged.
     private(set) var remarks = ""
 
-    /// By directory.
+    /// The origin of each log directory, indexed by its number.
     private var origins: [LogOrigin] = []
-    /// Whether each line names its workload and host. Else it names its program, where there are several.
+    /// Whether each line is prefixed with its workload and host. Otherwise it is prefixed with its program, if there are several.
     private let namesWorkloads: Bool
     private var prefixes: [[UInt8]] = []
     /// Whether lines start as those of docker compose do: with the container, and then the time.
@@ -39,7 +39,7 @@ package struct OutputPrinter {
         self.namesWorkloads = namesWorkloads
     }
 
-    /// The directory with the next number.
+    /// Registers the origin of the log directory with the next number.
     mutating func add(_ origin: LogOrigin) {
         origins.append(origin)
         prefixes = []
@@ -72,7 +72,7 @@ package struct OutputPrinter {
 
     mutating func add(_ line: OutputLine, from directory: Int) {
         let source = Source(directory: directory, stream: line.stream)
-        // A line that the program's exit cut off has no newline of its own.
+        // Print unfinished lines before mesh's notice, because a line that the program's exit cut off has no newline.
         if line.stream == .mesh { flush() }
         if line.stream == .mesh, form != .json {
             if open != nil, isTerminal || form == .timestamps {
@@ -97,7 +97,7 @@ package struct OutputPrinter {
         print(part.text[...], since: part.time, source, isWhole: line.isWhole)
     }
 
-    /// Prints lines that have no end yet, such as a prompt.
+    /// Prints the lines that have no newline yet, such as a prompt.
     mutating func flush() {
         for (source, part) in parts.sorted(by: { $0.value.time.lexicographicallyPrecedes($1.value.time) }) {
             print(part.text[...], since: part.time, source, isWhole: false)
@@ -114,7 +114,7 @@ package struct OutputPrinter {
         return (text, remarks)
     }
 
-    /// A longer line is printed in pieces.
+    /// The maximum buffered length of a line. A longer line is printed in pieces.
     private static let partBytesMaximum = 1 << 20
 
     private mutating func print(

@@ -1,4 +1,4 @@
-// The entries of one directory of a log, in their order, and over the renaming of its files.
+// Reads the entries of one log directory in order, following its files across rotations.
 
 import CLinuxShims
 import Glibc
@@ -12,16 +12,16 @@ struct OutputReader {
     private var files: [OutputFile]
     private var buffer: [UInt8] = []
     private var start = 0
-    /// Files were gone before they were read.
+    /// Whether log files were deleted before they could be read.
     private(set) var hasMissed = false
-    /// Nil before the first, and where there is none now.
+    /// The current entry; nil before the first `advance`, and if there is none at the moment.
     private(set) var next: OutputLine?
 
     private var filter: LogFilter?
-    /// Where each of the filter's needles comes next in the buffer.
+    /// The next position in the buffer of each of the filter's literal substrings (`needles`).
     private var hits: [Int] = []
 
-    /// - Parameter since: files that were last written before this second aren't read.
+    /// - Parameter since: files that were last written before this time, in seconds since 1970, are skipped.
     init(_ directory: OutputDirectory, filter: LogFilter? = nil, since: Int? = nil) {
         self.directory = directory
         self.filter = filter
@@ -37,9 +37,9 @@ struct OutputReader {
         files = [file]
     }
 
-    /// Passes over files that aren't needed for the last lines.
+    /// Skips the files that aren't needed for the last `count` lines.
     ///
-    /// - Returns: how many of the program's lines are left, all of them or `count` at least.
+    /// - Returns: how many of the program's lines remain: at least `count`, or all that exist.
     mutating func skip(toLast count: Int, where isWanted: (OutputLine) -> Bool) -> Int {
         var lines = 0
         for (index, file) in files.enumerated().reversed() {
@@ -63,14 +63,14 @@ struct OutputReader {
         return next
     }
 
-    /// Goes on to the next entry.
+    /// Advances to the next entry.
     ///
-    /// - Returns: false where there is none now, but perhaps later.
+    /// - Returns: false if there is none at the moment; more may be written later.
     @discardableResult
     mutating func advance() -> Bool {
         while let entry = entry() {
             guard let line = OutputLine(entry), filter?.matches(line.text) != false else { continue }
-            // A piece that is found stands for its line.
+            // With a filter, a matching fragment is treated as a complete line.
             next = filter == nil || line.isWhole ? line : OutputLine(line.entry(isWhole: true)[...])
             return true
         }
@@ -89,7 +89,7 @@ struct OutputReader {
         }
     }
 
-    /// Passes over the entries in the buffer that the filter can't match.
+    /// Skips the buffered entries that the filter can't match.
     private mutating func skipToNeedle() {
         guard let needles = filter?.needles, !needles.isEmpty, start < buffer.count else { return }
         if hits.isEmpty { hits = needles.map { _ in -1 } }
@@ -118,7 +118,7 @@ struct OutputReader {
         }
     }
 
-    /// Adds to the buffer what comes next, from the next file where one is at its end.
+    /// Reads more data into the buffer, moving to the next file at the end of one. Returns false if there is none.
     private mutating func read() -> Bool {
         buffer.removeFirst(start)
         start = 0
@@ -126,7 +126,7 @@ struct OutputReader {
         while true {
             if let file = files.first, append(file) { return true }
             if files.count > 1 {
-                // A leftover partial entry was cut off by a crash.
+                // Discard a leftover partial entry, which was cut off by a crash.
                 buffer = []
                 files.removeFirst()
             } else if !goOn() {
@@ -135,8 +135,8 @@ struct OutputReader {
         }
     }
 
-    /// Looks for the files that follow the last one, which stays the first: something may have come to it between
-    /// the reading and the renaming.
+    /// Appends the files that follow the last one after a rotation. That file stays first, because it may have grown between the
+    /// last read and its renaming.
     private mutating func goOn() -> Bool {
         let newest = FileIdentity(path: directory.path + "/" + MeshPaths.outputName)
         guard isWhole, let newest, newest != files.first?.identity else { return false }
@@ -158,7 +158,8 @@ struct OutputReader {
         let chunk = [UInt8](unsafeUninitializedCapacity: OutputReader.readBytes) { bytes, count in
             count = max(0, Glibc.read(file.descriptor, bytes.baseAddress, bytes.count))
         }
-        // A crash may leave megabytes of zeros in the place of entries, and no entry is as long as a chunk.
+        // Discard a chunk without a newline, because a crash may leave megabytes of zeros instead of entries, and no entry is as
+        // long as a chunk.
         if chunk.count == OutputReader.readBytes, OutputReader.newline(in: chunk, from: 0) == nil {
             buffer = []
             return true
@@ -171,7 +172,7 @@ struct OutputReader {
 }
 
 extension OutputLine {
-    /// As it stands in a file, without the newline.
+    /// Returns the entry as it is stored in a log file, without the newline.
     func entry(isWhole: Bool) -> [UInt8] {
         Array(time) + " \(stream.rawValue) \(isWhole ? "F" : "P") ".utf8 + text
     }

@@ -1,5 +1,5 @@
-// The figures of this machine, of all that its runner keeps, and the troubles of the domain. A workload that ends again and again
-// has no instance most of the time, and is counted here.
+// The metrics of this machine and of its managed instances, and the domain's alerts. A workload in a crash loop has no running
+// instance most of the time, and so is counted here.
 
 import AgentLogic
 import HostClient
@@ -13,10 +13,10 @@ import Workloads
 
 package struct HostFigures {
     private let paths: MeshPaths
-    /// Nil if no runner is running; none is started for this.
+    /// The connection to the runner; nil if none is running, because none is started for this.
     private let runner: RunnerClient?
     let kept: [ManagedWorkload]
-    /// The last end of each instance.
+    /// The history entry of each instance's last exit.
     private(set) var ends: [Slot: HistoryEntry] = [:]
 
     package init(_ paths: MeshPaths) {
@@ -32,7 +32,7 @@ package struct HostFigures {
 
     private var troubles: [Trouble] { runner == nil ? [] : (try? StoredAlerts(paths))?.status.troubles ?? [] }
 
-    /// The member `machine` of `mesh top --json`.
+    /// The `machine` member of `mesh top --json`.
     var json: JSON {
         let usage = HostUsage(diskOf: paths.state)
         var reading = PressureWatch.Reading()
@@ -46,7 +46,7 @@ package struct HostFigures {
         ])
     }
 
-    /// A line about the machine of that JSON.
+    /// Formats the `machine` JSON of a host as one line.
     package static func line(_ machine: JSON) -> String {
         func bytes(_ key: String) -> String { Amount.bytes(machine[key].integer) }
         let load = (machine["load_milli"].integer ?? 0) / 100
@@ -57,7 +57,7 @@ package struct HostFigures {
         return Table.visible(text) + "\n"
     }
 
-    /// A line for each trouble of any host.
+    /// A line for each open alert of any host.
     package var troubleLines: String { troubles.map { $0.line + "\n" }.joined() }
 
     package var metrics: String {
@@ -101,7 +101,7 @@ package struct HostFigures {
     private func add(_ kept: ManagedWorkload, to text: inout MetricLines) {
         let labels: KeyValuePairs = ["workload": "\(kept.workload)", "number": "\(UInt64(kept.number) + 1)"]
         let end = ends[kept.slot]
-        // A job that has ended isn't down.
+        // Omit the metric for a finished job, which isn't down.
         let isUp = kept.state == .ended ? nil : kept.state == .running
         text.add(
             "mesh_workload_up", "Whether an instance that should run is running.", isUp.map { $0 ? 1 : 0 },

@@ -1,4 +1,4 @@
-// For a scraper: `GET /metrics`.
+// Serves `GET /metrics` to a Prometheus scraper.
 
 import Glibc
 import HostSupport
@@ -6,7 +6,7 @@ import SystemIO
 import Workloads
 
 package struct MetricsServer {
-    /// As it is listened on.
+    /// The listening address and port.
     package let address: String
     private let listener: Int32
 
@@ -34,7 +34,7 @@ package struct MetricsServer {
         self.address = address
     }
 
-    /// Answers until the process ends. `metrics` gives the text, or nil where it can't be had.
+    /// Serves requests until the process exits. `metrics` returns the text, or nil if it is unavailable.
     package func serve(_ metrics: () -> String?) -> Never {
         HTTPServer(listener: listener, connectionsMaximum: 16).serveRequests { request, _ in
             MetricsServer.response(to: request, metrics)

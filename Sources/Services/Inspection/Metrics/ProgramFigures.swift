@@ -1,4 +1,4 @@
-// The figures of an instance's own program: its use against its limits, and its restarts, health and last end.
+// The metrics of an instance's program: its resource usage and limits, restarts, health and last exit.
 
 import HostClient
 import HostSupport
@@ -9,12 +9,12 @@ import SystemIO
 import Workloads
 
 package struct ProgramFigures {
-    /// The member `program` of an instance in `mesh top --json` and `mesh status --json`; null where nothing is known.
+    /// The `program` member of an instance in `mesh top --json` and `mesh status --json`; null if nothing is known.
     let json: JSON
 
     init(_ json: JSON) { self.json = json }
 
-    /// - Parameter host: its runner's knowledge.
+    /// - Parameter host: the data from the runner of the instance's host.
     package init(_ instance: Instance, _ host: HostFigures) {
         guard let launcher = instance.report["launcher_pid"].integer.flatMap({ Int32(exactly: $0) }),
             instance.report["workload_pid"] != instance.report["sidecar_pid"],
@@ -43,21 +43,21 @@ package struct ProgramFigures {
     }
 
     var isKnown: Bool { json != .null }
-    /// In seconds.
+    /// The program's CPU time, in seconds.
     var processor: Double? { json["cpu_ms"].integer.map { Double($0) / 1_000 } }
     var restarts: String { json["restarts"].integer.map(String.init) ?? "-" }
     var health: String { json["health"].text ?? "-" }
 
-    /// `400 MB`, or `400 MB/537 MB` with a limit.
+    /// The memory usage as text: `400 MB`, or `400 MB/537 MB` with a limit.
     var memory: String {
         Amount.bytes(json["memory_bytes"].integer)
             + (json["memory_limit_bytes"].integer.map { "/" + Amount.bytes($0) } ?? "")
     }
 
-    /// `/50` behind a percentage, where half a processor is the limit.
+    /// The CPU limit as a suffix for a percentage, such as `/50` for half a CPU; empty without a limit.
     var processorLimit: String { json["cpu_limit_milli"].integer.map { "/\($0 / 10)" } ?? "" }
 
-    /// Lines for `mesh status NAME`.
+    /// The label and value rows for `mesh status NAME`.
     var facts: [[String]] {
         guard isKnown else { return [] }
         let limit = json["cpu_limit_milli"].integer.map { ", at most \($0 / 10) % of a processor" } ?? ""
@@ -88,11 +88,11 @@ package struct ProgramFigures {
     }
 }
 
-/// Samples in Prometheus' text, in any order; `PrometheusText.merged` sorts them into families.
+/// Builds samples in Prometheus' text format, in any order; `PrometheusText.merged` sorts them into families.
 struct MetricLines {
     private(set) var text = ""
 
-    /// Nothing for a value that isn't known.
+    /// Appends a sample with its HELP and TYPE lines, unless `value` is nil.
     mutating func add(
         _ name: String, _ help: String, _ value: Double?, _ labels: KeyValuePairs<String, String> = [:]
     ) {

@@ -1,11 +1,11 @@
-// Prometheus' text format (version 0.0.4): reading one instance's answer, and merging several.
+// Parses and merges responses in Prometheus' text format (version 0.0.4).
 //
 // Theory of operation
 //
-//   A scraper wants each family once, with one TYPE, and its samples together. Instances each answer with
-//   all of their own. Merging therefore goes by family, and tells instances apart by two labels that are
-//   added to every sample. What one instance says must not spoil the rest: a line that isn't well formed,
-//   a series said twice, or a family whose type another instance has stated differently is left out.
+//   A scraper expects each family once, with one TYPE and its samples together, but each instance responds with
+//   all of its own families. Responses are therefore merged by family, and two labels are added to every sample
+//   to distinguish the instances. One instance must not spoil the result: a malformed line, a duplicate series,
+//   or a family whose type another instance has declared differently is omitted.
 
 package struct ScrapedFamily {
     package let name: String
@@ -16,7 +16,7 @@ package struct ScrapedFamily {
 
 package struct MetricSample {
     package let name: String
-    /// Values are kept quoted and escaped, as they came.
+    /// The sample's labels. Their values stay quoted and escaped, as they were received.
     package var labels: [(name: String, value: String)]
     package let value: String
 
@@ -27,7 +27,7 @@ package struct MetricSample {
 }
 
 package enum PrometheusText {
-    /// The families of one answer, in its order.
+    /// Parses one response into its metric families, in their original order.
     package static func families(in text: String) -> [ScrapedFamily] {
         var families: [ScrapedFamily] = []
         var positions: [String: Int] = [:]
@@ -56,7 +56,7 @@ package enum PrometheusText {
 
     private static let types = ["counter", "gauge", "histogram", "summary", "untyped"]
 
-    /// The names of the families that a sample may belong to.
+    /// Returns the names of the families that a sample may belong to.
     private static func familyNames(of name: String) -> [String] {
         [name]
             + ["_bucket", "_sum", "_count"].filter(name.hasSuffix).map { String(name.dropLast($0.count)) }
@@ -76,7 +76,7 @@ package enum PrometheusText {
         }
     }
 
-    /// Merges several instances' answers into one text.
+    /// Merges several instances' responses into one text.
     package static func merged(_ answers: [(labels: [(name: String, value: String)], text: String)]) -> String
     {
         var merged: [String: ScrapedFamily] = [:]
@@ -112,7 +112,7 @@ package enum PrometheusText {
 }
 
 extension ScrapedFamily {
-    /// Whether a sample of this name is one of this family's.
+    /// Returns whether a sample with this name belongs to this family.
     fileprivate func has(_ sample: String) -> Bool {
         if sample == name { return type != "histogram" }
         switch type {
@@ -129,7 +129,7 @@ extension ScrapedFamily {
 }
 
 extension MetricSample {
-    /// `name{label="value",…} value`, possibly with a time, which is dropped: a scraper has its own.
+    /// Parses `name{label="value",…} value`. A trailing timestamp is dropped, because the scraper adds its own.
     init?(parsing line: Substring) {
         let name = line.prefix { $0 != "{" && $0 != " " }
         guard PrometheusText.isName(name) else { return nil }
@@ -167,7 +167,7 @@ extension MetricSample {
         return rest.first == "}" ? (labels, rest.dropFirst()) : nil
     }
 
-    /// A quoted value, its quotes and escapes kept.
+    /// Parses a quoted label value, and returns it with its quotes and escapes intact, and the remaining text.
     private static func quoted(_ text: Substring) -> (String, Substring)? {
         guard text.first == "\"" else { return nil }
         var isEscaped = false

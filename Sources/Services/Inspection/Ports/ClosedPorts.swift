@@ -1,11 +1,11 @@
-// Finds published ports that other hosts can't reach. docker's ports pass a firewall's chain for forwarded packets, and mesh's
-// pass the one for input, so a port that worked under docker may be closed.
+// Finds published ports that other hosts can't reach. Docker's ports pass through a firewall's forward chain and mesh's through
+// its input chain, so a port that worked under Docker may be closed.
 //
 // Theory of operation
 //
-//   Root reads this host's rules. In a domain the hosts also probe each other's TCP ports, which finds firewalls outside the
-//   hosts, and works without root. A failed probe counts only if the same address answers at its node's port, or if that host's
-//   rules explain it: hosts behind a router can't reach each other at all.
+//   As root, this host's rules are read. In a domain the hosts also probe each other's TCP ports, which detects firewalls outside
+//   the hosts and works without root. A failed probe is reported only if the same address responds at its node's port, or if that
+//   host's rules explain it, because hosts behind a router can't reach each other at all.
 
 import AgentLogic
 import HostClient
@@ -25,7 +25,9 @@ package enum ClosedPorts {
         let workload: String
     }
 
-    /// - Parameter workloads: nil for all. Otherwise other hosts are asked only if there is a reason, which keeps an apply quick.
+    /// Returns a finding for each published port that appears to be closed.
+    ///
+    /// - Parameter workloads: nil for all. Otherwise other hosts are queried only if there is a reason, which keeps `mesh apply` quick.
     package static func findings(of workloads: Set<WorkloadName>?, _ paths: MeshPaths) -> [Finding] {
         let names: Set<String>? = workloads.map { Set($0.map(\.description)) }
         func chosen(_ ports: [Published]) -> [Published] {
@@ -46,7 +48,8 @@ package enum ClosedPorts {
         let firewall = HostFirewall()
         let nodes: [String: [Endpoint]] = others.isEmpty ? [:] : nodeEndpoints(paths)
         let probes: [String: [Published: Probe]] = probe(others, nodes)
-        // A port without a probe, as all of UDP, is known by its host's rules alone.
+        // Query the hosts whose ports weren't found open, because a port without a probe, such as any UDP port, can be judged
+        // only by its host's rules.
         var asked: [String] = others.filter { host, ports in ports.contains { probes[host]?[$0] != .open } }
             .map(\.key)
         if !own.isEmpty, workloads == nil || !firewall.isReadable, let first = others.keys.min() {
@@ -64,7 +67,8 @@ package enum ClosedPorts {
             }
     }
 
-    /// This host's part, for the host that asks. It probes only that host's own addresses.
+    /// Answers another host's query with this host's firewall findings and probe results. Only the querying host's own addresses
+    /// are probed.
     package static func answer(_ query: HostQuery, from host: String, _ paths: MeshPaths) -> JSON {
         func ports(_ key: String) -> [Published] {
             query.details[key].list.prefix(portsMaximum).compactMap { item in
@@ -86,11 +90,11 @@ package enum ClosedPorts {
 
     private static let portsMaximum: Int = 1_024
 
-    // MARK: Facts
+    // MARK: Collecting ports and probe results
 
     private enum Probe: String {
         case open, closed
-        /// The host doesn't answer at its node's port either.
+        /// The host doesn't respond at its node's port either.
         case unreachable
     }
 
@@ -115,7 +119,7 @@ package enum ClosedPorts {
     private static func probe(_ ports: [String: [Published]], _ nodes: [String: [Endpoint]])
         -> [String: [Published: Probe]]
     {
-        // Hosts may share an address, such as that of docker's bridge, at which this host would answer itself.
+        // Skip addresses that several hosts share, such as that of Docker's bridge, because this host would answer its own probe there.
         let counts: [IPAddress: Int] = nodes.values.flatMap { Set($0.map(\.address)) }.reduce(into: [:]) {
             $0[$1, default: 0] += 1
         }
@@ -151,7 +155,7 @@ package enum ClosedPorts {
             })
     }
 
-    /// A host of an earlier release gives no answer.
+    /// Asks `hosts` to probe this host's ports and to explain their own. A host of an earlier release doesn't respond.
     private static func ask(
         _ hosts: Set<String>, about own: [Published], _ others: [String: [Published]], _ view: DomainView?,
         _ paths: MeshPaths
@@ -189,7 +193,9 @@ package enum ClosedPorts {
         }
     }
 
-    /// - Parameter witness: the host whose probe has failed.
+    /// Returns the finding for a port, or nil if nothing suggests that it is closed.
+    ///
+    /// - Parameter witness: the host whose probe failed.
     private static func finding(
         _ port: Published, on host: String?, _ obstacle: HostFirewall.Obstacle?, seenFrom witness: String?
     ) -> Finding? {

@@ -1,4 +1,4 @@
-// Reads the table `filter` in the output of iptables-save, where ufw keeps its rules.
+// Parses the `filter` table in the output of iptables-save, which is where ufw stores its rules.
 
 import Identity
 import Workloads
@@ -18,7 +18,7 @@ extension FirewallRules {
         }
     }
 
-    /// A quoted text is one word, which keeps its first quote, so that it is never taken for an option.
+    /// Splits a line into words. A quoted string is one word and retains its quotes, so that it is never mistaken for an option.
     private static func words(of line: Substring) -> [String] {
         var words: [String] = [""]
         var (isQuoted, isEscaped): (Bool, Bool) = (false, false)
@@ -34,7 +34,7 @@ extension FirewallRules {
         return words.filter { !$0.isEmpty }
     }
 
-    /// Nil for a rule that only counts, logs or marks.
+    /// Parses a rule. Returns nil for a rule that only counts, logs or marks.
     private static func rule(_ words: ArraySlice<String>, _ packet: IncomingPacket) -> Rule? {
         var rest: ArraySlice<String> = words
         var conditions: [Bool?] = []
@@ -77,7 +77,7 @@ extension FirewallRules {
         case "--state", "--ctstate":
             return items.contains("NEW") ? true : items.contains("DNAT") ? nil : false
         case "--dst-type": return items.contains("LOCAL")
-        // A client's own port is never a well-known one.
+        // Assume that a client's source port is never a well-known port.
         case "--sport": return UInt16(value).map { $0 < 1_024 } == true ? false : nil
         case "--dport", "--dports":
             return any(

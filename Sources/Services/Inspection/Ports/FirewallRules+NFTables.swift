@@ -1,4 +1,4 @@
-// Reads the output of `nft --json list ruleset`, where firewalld keeps its rules. A chain is named `FAMILY TABLE CHAIN`.
+// Parses the output of `nft --json list ruleset`, which is where firewalld stores its rules. Chains are named `FAMILY TABLE CHAIN`.
 
 import HostSupport
 import Identity
@@ -31,7 +31,7 @@ private struct NFTablesReader {
         "\(object["family"].text ?? "") \(object["table"].text ?? "") "
     }
 
-    /// A verdict map becomes one rule for each of its elements.
+    /// Converts the statements of one nftables rule. A verdict map becomes one rule for each of its elements.
     func rules(_ statements: [JSON], in table: String) -> [FirewallRules.Rule] {
         var conditions: [Bool?] = []
         for statement in statements {
@@ -74,7 +74,8 @@ private struct NFTablesReader {
         return FirewallRules.Rule(applies: applies, action: action)
     }
 
-    /// A comparison of a header's field applies only to packets with that header, whatever its operator is.
+    /// Returns whether the packet has the header that `field` belongs to. A comparison applies only to such packets, whatever its
+    /// operator is.
     private func carries(_ field: JSON) -> Bool {
         guard let header = field["payload"]["protocol"].text else { return true }
         return ["ip", "th", "ether", packet.port.protocol.description].contains(header)
@@ -104,7 +105,7 @@ private struct NFTablesReader {
             return value.text.map { $0 == packet.port.protocol.description }
         case "nfproto": return value.text.map { $0 == "ipv4" }
         case "state": return value.text.map { $0 == "new" }
-        // No rule of mesh translates the addresses of published ports.
+        // The DNAT status never matches, because mesh doesn't translate the addresses of published ports.
         case "status": return value.text == "dnat" ? false : nil
         case "iif", "iifname": return value.text.flatMap { packet.arrives(by: $0, wildcard: "*") }
         case "saddr", "daddr":
