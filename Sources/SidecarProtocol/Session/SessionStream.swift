@@ -1,9 +1,9 @@
 import Identity
 import Primitives
 
-/// A stream of a session, as one end sees it: permit, credit in both directions, and what has ended.
+/// The state of a stream at one end: its permit, its flow-control credit in both directions, and which directions are closed.
 ///
-/// A class, since the session looks one up for each frame and changes several of its fields.
+/// It is a class because the session looks it up for each frame and changes several of its fields.
 final class SessionStream {
     let id: StreamID
     let isDatagram: Bool
