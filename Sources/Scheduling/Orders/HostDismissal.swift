@@ -1,31 +1,32 @@
-// The reasons for which a machine is no longer its host. It then runs nothing and keeps its data, until it joins again.
+// The reasons why a machine no longer acts as a host of its domain. It then runs nothing and retains its data until it joins again.
 
 import Identity
 import Workloads
 
 package enum HostDismissal: Hashable, Sendable {
-    /// `mesh hosts remove` has ended its keys.
+    /// `mesh hosts remove` has revoked the host's keys.
     case removed
     /// The host's backup was restored on another machine.
     case replaced
-    /// The machine runs from a copy of the disk of a host that was running already. The file records that.
+    /// The machine runs from a copy of the disk of a host that was already running. `file` records this finding.
     case clone(file: String)
 
-    /// Nil while the domain trusts this host's issuer.
+    /// Returns nil while the domain still trusts this host's issuer (its intermediate certificate authority).
     package init?(of issuer: Certificate, _ trust: OrderTrust) {
         let key = issuer.signingKey.keyID
         let roster = trust.bundle.roster
         let isManager = roster.managers.contains { $0.hostKeyID == key }
-        // A stolen manager may have admitted a further root in the name of a host that stays.
+        // A removed root dismisses the host only if it has no other, because a stolen manager may have added a root in the name
+        // of a host that stays.
         let hasRoot = isManager || roster.standbys.contains { $0.hostKeyID == key }
         let hasLostRoot = !hasRoot && roster.removals.contains { $0.hostKeyID == key }
-        // A manager's own root can certify it again.
+        // A manager isn't affected by losing its issuer's root, because its own root can certify it again.
         let isCutOff = !isManager && trust.bundle.isCutOff(issuer)
         guard trust.revoked.contains(key) || hasLostRoot || isCutOff else { return nil }
         self = .removed
     }
 
-    /// - Parameter cloned: the content of `MeshPaths.cloneFile`, which counts until the machine has another key.
+    /// Also detects a cloned disk. `cloned` is the content of `MeshPaths.cloneFile`, which applies until the machine has a new key.
     package init?(of issuer: Certificate, _ trust: OrderTrust, cloned: [UInt8]?, _ paths: MeshPaths) {
         let clone: HostDismissal? = cloned == issuer.signingKey.keyID ? .clone(file: paths.cloneFile) : nil
         guard let reason = HostDismissal(of: issuer, trust) ?? clone else { return nil }
@@ -56,6 +57,6 @@ package enum HostDismissal: Hashable, Sendable {
 }
 
 extension MeshPaths {
-    /// Holds the key id of the host of which this machine was found to be a clone.
+    /// The file with the key ID of the host that this machine was found to be a clone of.
     package var cloneFile: String { state + "/clone" }
 }

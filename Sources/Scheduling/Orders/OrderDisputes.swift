@@ -1,16 +1,16 @@
-// Which of two orders about one thing holds, and what a removal means for the orders of the removed host.
+// Resolves conflicts between deployment orders with the same key, and handles the orders signed by a removed host.
 //
 // Theory of operation
 //
-//   The domain's store has one value for each key, and any host can write it. A host follows the later of two orders, and
-//   writes its own back where the store has an earlier one.
+//   The domain's store has one value for each key, and any host can write it. A host follows the later of two orders, and writes
+//   its own back if the store has an earlier one.
 //
-//   An order whose key is revoked after this host has accepted it is an orphan. It goes on holding, so that a removal ends no
-//   work, and yields to any order that verifies, whatever its number. Hosts that have such an order write it back for as long
-//   as the store has the orphan.
+//   An order whose signing key is revoked after this host has accepted it is an orphan. It stays in effect, so that removing a
+//   host stops no workload. Any order that verifies replaces it, regardless of its time. Hosts that have such a valid order keep
+//   writing it back as long as the store has the orphan.
 //
-//   Orders can come before the trust bundle that has their manager's root. The store tells each order once, so those that
-//   were refused are kept, and judged again when the trust is another.
+//   Orders can arrive before the trust bundle that contains their manager's root. The store delivers each order only once, so
+//   rejected orders are retained, and verified again when the trust bundle or revocations change.
 
 import Identity
 import Primitives
@@ -19,7 +19,7 @@ import Workloads
 /// The trust bundle and revocations against which orders are verified.
 package struct OrderTrust: Hashable, Sendable {
     package let bundle: TrustBundle
-    /// Key ids.
+    /// The IDs of the revoked keys.
     package let revoked: Set<[UInt8]>
 
     package init(bundle: TrustBundle, revoked: Set<[UInt8]>) {
@@ -31,7 +31,7 @@ package struct OrderTrust: Hashable, Sendable {
         try PlacementOrder(canonical: bytes, verifiedBy: bundle, but: revoked)
     }
 
-    /// Whether the key that has signed this order was revoked, or its root removed.
+    /// Returns whether the key that signed this order was revoked, or its root was removed.
     package func hasEnded(keyOf bytes: [UInt8]) -> Bool {
         guard let certificate = PlacementOrder.certificate(of: bytes) else { return false }
         return certificate.revocableKeyIDs.contains(where: revoked.contains) || bundle.isCutOff(certificate)
@@ -39,31 +39,32 @@ package struct OrderTrust: Hashable, Sendable {
 }
 
 package struct OrderDisputes: Sendable {
-    /// The orders that hold on a host, by their keys.
+    /// The deployment orders in effect on a host, by key.
     package typealias Held = [String: (order: PlacementOrder, bytes: [UInt8])]
 
     package enum Step: Sendable {
-        /// The order holds from now on; under a former order's key it is the one that held before.
+        /// Put the order into effect. Under a key with `formerPrefix`, store it as the workload's previous order instead.
         case follow(key: String, PlacementOrder, [UInt8])
         case write(key: String, [UInt8])
     }
 
-    /// The store's values that don't verify.
+    /// The orders from the store that failed verification, by key.
     private var refused: [String: [UInt8]] = [:]
-    /// Keys under which the store has an orphan, and when it is answered next.
+    /// The keys for which the store has an order with a revoked signature, and when to overwrite it next.
     private var answersAt: [String: MonotonicTime] = [:]
-    /// Keys of the orphans that hold here, and since when they are known to be such.
+    /// The keys of the orders in effect here whose signing key was revoked, and when that was detected.
     private var orphans: [String: MonotonicTime] = [:]
     private var judgedBy: OrderTrust?
 
-    /// Any host can write into the store.
+    /// The limit on the total size of retained rejected orders, needed because any host can write to the store.
     private static let refusedBytesMaximum = 16 << 20
-    /// Between two answers to an orphan: a host that hasn't heard of the removal writes it again each time.
+    /// The minimum interval between overwrites of a revoked order, because a host that is unaware of the removal writes it back
+    /// each time.
     package static let answerTimeout = MonotonicTime.Duration.seconds(5)
 
     package init() {}
 
-    /// Takes the store's value of a key.
+    /// Verifies the store's value for `key` against the order in effect, and returns the step to take, if any.
     package mutating func hear(
         _ bytes: [UInt8], under key: String, _ held: Held, _ trust: OrderTrust
     ) throws(PlacementOrderError) -> Step? {
@@ -82,9 +83,9 @@ package struct OrderDisputes: Sendable {
         }
         let old = known.order.issuedAt
         let new = order.issuedAt
-        // Of two of one millisecond all hosts choose the same.
+        // Break ties within one millisecond by comparing bytes, so that all hosts choose the same order.
         var isLater = old < new || old == new && known.bytes.lexicographicallyPrecedes(bytes)
-        // The same order, in another seal or without one.
+        // If the times are equal and either is an outline (a redacted order), this is the same order sealed differently, so accept it.
         if old == new, order.spec?.isOutline == true || known.order.spec?.isOutline == true { isLater = true }
         return isLater ? .follow(key: order.key, order, bytes) : .write(key: order.key, known.bytes)
     }
@@ -99,7 +100,8 @@ package struct OrderDisputes: Sendable {
         }
     }
 
-    /// To be called about once a second.
+    /// Verifies rejected orders again if the trust has changed, and overwrites revoked orders in the store. Call this about once
+    /// a second.
     package mutating func review(_ held: Held, _ trust: OrderTrust, at now: MonotonicTime) -> [Step] {
         var steps: [Step] = []
         if trust != judgedBy {
@@ -124,7 +126,7 @@ package struct OrderDisputes: Sendable {
         return steps
     }
 
-    /// Keys of the orphans that no other order has replaced in time.
+    /// Returns the keys of the orders with a revoked signature that no valid order has replaced within `answerTimeout`.
     package func lastingOrphans(at now: MonotonicTime) -> Set<String> {
         Set(orphans.filter { now - $0.value >= OrderDisputes.answerTimeout }.keys)
     }

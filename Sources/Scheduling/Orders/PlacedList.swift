@@ -1,4 +1,4 @@
-// The workloads that standing orders name, as one host's runner knows them: its answer to `mesh`.
+// The workloads named by the current deployment orders, as one host's runner reports them to `mesh`.
 
 import Identity
 import Primitives
@@ -7,15 +7,15 @@ import Workloads
 package struct PlacedList: Hashable, Sendable {
     package struct Work: Hashable, Sendable {
         package var workload: WorkloadName
-        /// The file that it was applied from, on the host where that was.
+        /// The path of the file that the workload was applied from, on the host where it was applied.
         package var source = ""
         /// The workload's only host; empty if any host may run it.
         package var home: String { placement.home }
         package var version: UInt64 = 0
-        /// The count is 0 while the workload is stopped.
+        /// The workload's placement settings. The instance count is 0 while it is stopped.
         @Boxed package var placement = PlacementSettings()
         package var needs: [Need] = []
-        /// Named volumes that it has, as `NAMESPACE/NAME`.
+        /// The workload's named volumes, as `NAMESPACE/NAME`.
         package var volumes: [String] = []
         /// Whether any instance should run.
         package var isWanted: Bool { placement.count != .number(0) }
@@ -28,7 +28,7 @@ package struct PlacedList: Hashable, Sendable {
     package var works: [Work] = []
     /// Whether the hosts' shared state has been read; otherwise the list may be stale.
     package var isHeard = false
-    /// The last `HostStatus` of each host that was given up since.
+    /// The last encoded `HostStatus` of each former host, which has since been removed from scheduling.
     package var formerHosts: [[UInt8]] = []
 
     package init() {}

@@ -1,7 +1,7 @@
 import Workloads
 
 extension PlacementOrder {
-    /// The same order for hosts that may not read it.
+    /// A redacted copy of the order, for hosts that aren't allowed to read its full spec.
     package var outline: PlacementOrder {
         guard case .run(let spec, let isStopped, let turn) = subject else { return self }
         var outline = self

@@ -1,12 +1,12 @@
-// An operator's order: a workload is to run, or no longer, or a host has another duty.
+// A deployment order from an operator: run, stop or remove a workload, or change a host's scheduling status.
 //
 //     [ [body, signature], certificate ]          for the domain; both parts as byte strings
-//     [ [body, signature], certificate, seal ]    its outline, with the whole order sealed (`OrderSealing`)
-//     [ time, subject, options… ]                 for the host where it was typed, which needs no key
+//     [ [body, signature], certificate, seal ]    a redacted outline, with the whole order sealed (`OrderSealing`)
+//     [ time, subject, options… ]                 for the host where it was issued, which needs no key
 //
-// The certificate is of the kind `placement`: a root has signed it, and it names the workloads that its key may place.
-// The domain's orders lie in a state that every host can write. So each host believes them by their signature alone, and
-// never takes an older one for a newer.
+// The certificate is of the kind `placement`. A root has signed it, and it names the workloads that its key may deploy. The
+// domain's orders are stored in a state that every host can write. So each host trusts an order only by its signature, and never
+// replaces a newer order with an older one.
 
 import Identity
 import Primitives
@@ -14,43 +14,46 @@ import Workloads
 
 package struct PlacementOrder: Hashable, Sendable {
     package enum Subject: Hashable, Sendable {
-        /// - turn: another number starts its programs again.
+        /// Runs the workload, or keeps it stopped. Changing `turn` restarts its programs.
         indirect case run(WorkloadSpec, isStopped: Bool, turn: UInt64)
         case remove(WorkloadName)
-        /// `open`, `cordoned` or `drained`, and labels that `hosts:` can name.
+        /// Sets a host's scheduling status (`open`, `cordoned` or `drained`), and the labels that `hosts:` can select.
         case host(String, duty: String, labels: [String: String])
     }
 
-    /// Nil in an order for one host alone.
+    /// The trust domain that the order applies to, or nil if it is only for the local host.
     package var domain: TrustDomainID?
-    /// To the millisecond, and later than that of each order which its author knew. So it is the order's number, too.
+    /// The time of issue in milliseconds, which is later than that of every order known to its author. So it also serves as the
+    /// order's sequence number.
     package var issuedAt: WallTime
     package var subject: Subject
-    /// Nil in orders of earlier releases.
+    /// The host that issued the order and the orders that preceded it. Nil in orders of earlier releases.
     package var origin: Origin?
-    /// The order stops the workload only until a command has finished. Published ports stay open, and new connections wait.
+    /// Whether the order stops the workload only until a command has finished. Published ports stay open, and new connections wait.
     package var isPause = false
-    /// Replaces the spec's timeout for the instances that this order ends. With 0 they get SIGKILL at once.
+    /// Overrides the spec's stop timeout for the instances that this order stops. With 0, they get SIGKILL immediately.
     package var stopTimeout: MonotonicTime.Duration?
-    /// The workload is stopped, and this version has never been started.
+    /// Whether the workload is stopped and this version has never been started.
     package var isUnstarted: Bool = false
-    /// A single instance restarts on its host, so that it keeps its changes to the image's files. For a domain alone.
+    /// Whether a single instance restarts on its current host, to preserve its changes to the image's files. Only for domain-wide
+    /// orders.
     package var restartsInPlace: Bool = false
-    /// In the removal of a host: the key id of its issuer. Another machine may take its name later.
+    /// In an order that removes a host, the key ID of that host's issuer, because another machine may reuse its name later.
     package var hostKeyID: [UInt8]?
-    /// In an order that gives a host up: when its last run began, by its own clock, which may have been months ahead.
+    /// In an order that removes a lost host, the time at which that host's runner last started, by its own clock, which may have
+    /// been months ahead.
     package var hostRun: UInt64?
 
-    /// An order that gives a host up means its runs that began until then, in milliseconds since 1970.
+    /// For an order that removes a lost host, the latest runner start on that host that the order covers, in milliseconds since 1970.
     package var lastGivenUpRun: UInt64 { max(UInt64(clamping: issuedAt.milliseconds), hostRun ?? 0) }
 
     package struct Origin: Hashable, Sendable {
-        /// The host where the order was given.
+        /// The host on which the order was issued.
         package var host: String
-        /// For each host, the number of the last order from there that went before this one.
+        /// For each host, the issue time of its last order that preceded this one.
         package fileprivate(set) var predecessors: [String: WallTime] = [:]
 
-        /// - Parameter last: the order that the new one replaces.
+        /// Creates the origin of an order issued on `host` that replaces the order `last`.
         package init(host: String, after last: PlacementOrder?) {
             self.host = host
             guard let last, let origin = last.origin else { return }
@@ -77,9 +80,9 @@ package struct PlacementOrder: Hashable, Sendable {
     package static func key(of workload: WorkloadName) -> String { "order:run/\(workload)" }
     package static func key(ofHost host: String) -> String { "order:host/\(host)" }
     package static let keyPrefix = "order:"
-    /// The key prefix for the order that held before the last change of the spec.
+    /// The key prefix for the order that was in effect before the last change of the spec.
     package static let formerPrefix = "former:"
-    /// The duty of a host that was removed from the domain: its statements until then no longer count.
+    /// The scheduling status of a host that was removed from the domain. Its earlier statements no longer apply.
     package static let removedDuty = "removed"
 
     package var version: UInt64 {
@@ -87,26 +90,27 @@ package struct PlacementOrder: Hashable, Sendable {
         return spec.version(turn: turn)
     }
 
-    /// Nil where no workload is to run by it.
+    /// The workload's spec, or nil if the order removes a workload or concerns a host.
     package var spec: WorkloadSpec? { subject.spec }
 
-    /// The number of its fallback: the former spec, signed beforehand as the next order. A host on which the new version fails
-    /// before it has proved itself puts that in force, and needs no key for it.
+    /// The issue time of this order's fallback: the previous spec, signed in advance as the next order. If the new version fails
+    /// during its trial period, a host can activate the fallback without a signing key.
     package var fallbackTime: WallTime { issuedAt + .milliseconds(1) }
 
-    /// Whether the order is about another machine, which had this host's name before.
+    /// Returns whether the order concerns a different machine that previously had this host's name.
     package func isAboutPredecessor(of issuerKeyID: [UInt8]) -> Bool {
         hostKeyID.map { $0 != issuerKeyID } ?? false
     }
 
-    /// Whether the order that holds is the one that this order's author saw.
+    /// Returns whether `current` is the order that this order's author expected to replace.
     ///
-    /// - Parameter digest: of that order's subject. Bytes and times can't be compared, since sealing and signing again change them.
+    /// - Parameter digest: the digest of the expected order's subject. Bytes and times can't be compared, because sealing and
+    ///   signing again change them.
     package func mayReplace(_ current: PlacementOrder?, expecting digest: UInt64) -> Bool {
         (current?.subject.digest ?? 0) == digest
     }
 
-    /// Whether it replaces another one that its author didn't know of.
+    /// Returns whether this order overwrites a different spec from another host that its author didn't know of.
     package func overrides(_ other: PlacementOrder) -> Bool {
         guard let origin, let host = other.origin?.host, host != origin.host, changesSpec(of: other) else {
             return false
@@ -114,7 +118,7 @@ package struct PlacementOrder: Hashable, Sendable {
         return origin.predecessors[host].map { $0 < other.issuedAt } ?? true
     }
 
-    /// Whether this order differs from another one, apart from stops, restarts and moves of its home.
+    /// Returns whether this order's spec differs from `other`'s, ignoring stops, restarts and moves of the home host.
     package func changesSpec(of other: PlacementOrder) -> Bool {
         guard let new = spec, let old = other.spec else { return subject != other.subject }
         var placement = new.placement
@@ -131,7 +135,7 @@ package struct PlacementOrder: Hashable, Sendable {
 
 /// The hosts that an order is for.
 package enum OrderScope: String, Hashable, Sendable, CaseIterable {
-    /// Only the host where the order was given.
+    /// Only the host on which the order was issued.
     case host
     case domain
 }
@@ -143,7 +147,7 @@ extension PlacementOrder {
         static let domain: UInt64 = 2
         static let issuedAt: UInt64 = 3
         static let subject: UInt64 = 4
-        /// Passed over by hosts that don't know it.
+        /// The keys from here on are optional, and are ignored by hosts that don't know them.
         static let origin: UInt64 = 64
         static let isPause: UInt64 = 140
         static let hostKeyID: UInt64 = 162
@@ -171,7 +175,8 @@ extension PlacementOrder {
         return CBOR.array([.bytes(signed.encoded()), .bytes(certificate.encoded)]).encoded()
     }
 
-    /// The same order by another key, and no later than that key needs: a change that is on its way still replaces it.
+    /// Returns this order signed with another key. Its time advances only as far as necessary, so that a change in flight still
+    /// supersedes it.
     package func signedAgain(by key: SigningKeyPair, certificate: Certificate, in bundle: TrustBundle)
         -> [UInt8]
     {
@@ -182,7 +187,7 @@ extension PlacementOrder {
         return order.signed(by: key, certificate: certificate)
     }
 
-    /// As an order for one host is sent and stored.
+    /// Returns the unsigned encoding, in which an order for a single host is sent and stored.
     package func unsigned() -> [UInt8] {
         var items: [CBOR] = [issuedAt.item, subject.item]
         if stopTimeout != nil || isUnstarted || isPause {
@@ -203,7 +208,7 @@ extension PlacementOrder {
         isPause = fields.isTrue(4)
     }
 
-    /// An order of either scope that this host's runner has accepted, and so verified.
+    /// Decodes a signed or unsigned order without verifying it, because this host's runner has already accepted it.
     package init?(accepted bytes: [UInt8]) {
         guard let first = try? CBORFields(array: CBOR(canonical: bytes)).bytes(0) else {
             try? self.init(unsigned: bytes)
@@ -220,7 +225,7 @@ extension PlacementOrder {
 
     /// Decodes an order, and verifies it against the domain's trust bundle.
     ///
-    /// - Parameter revoked: ids of the keys that the policy in force revokes, whenever they have signed.
+    /// - Parameter revoked: the IDs of the keys that the current policy revokes, regardless of when they signed.
     package init(
         canonical bytes: [UInt8], verifiedBy bundle: TrustBundle, but revoked: Set<[UInt8]> = []
     ) throws(PlacementOrderError) {
@@ -241,7 +246,7 @@ extension PlacementOrder {
         else { throw .notSigned }
         guard !certificate.revocableKeyIDs.contains(where: { revoked.contains($0) }) else { throw .revoked }
         for certificate in [root, certificate] {
-            // An outline may be signed long after its order, by a younger key.
+            // A redacted order (outline) is exempt from `notBefore`, because it may be signed long after the order by a newer key.
             guard issuedAt >= certificate.notBefore || spec?.isOutline == true,
                 issuedAt < certificate.notAfter
             else { throw .outOfTime }
@@ -287,18 +292,18 @@ extension PlacementOrder {
 }
 
 extension PlacementOrder.Subject {
-    /// Nil unless a workload is to run, or is stopped.
+    /// The workload's spec if the subject is `run`, whether stopped or not, and otherwise nil.
     package var spec: WorkloadSpec? { if case .run(let spec, _, _) = self { spec } else { nil } }
 
     package var isStopped: Bool { if case .run(_, true, _) = self { true } else { false } }
 
-    /// Stands for the content. A removal has 0, as no order has.
+    /// A hash of the subject. A removal has the digest 0, the same as the absence of an order.
     package var digest: UInt64 { if case .remove = self { 0 } else { item.shortHash } }
 
     fileprivate var item: CBOR {
         switch self {
         case .run(let spec, let isStopped, let turn):
-            // Earlier releases refuse an outline, and so never start one.
+            // Encode a redacted spec (outline) with its own tag, so that earlier releases reject it and never start it.
             .array([
                 .unsigned(spec.isOutline ? 4 : 1), .bytes(spec.encoded()), .bool(isStopped), .unsigned(turn),
             ])
@@ -326,7 +331,7 @@ extension PlacementOrder.Subject {
     }
 }
 
-/// Why a host doesn't follow an order, and what to do.
+/// The reason why a host rejects a deployment order. The description includes the fix.
 package enum PlacementOrderError: Error, Equatable, Sendable, CustomStringConvertible {
     case malformed
     case otherDomain
@@ -354,6 +359,6 @@ package enum PlacementOrderError: Error, Equatable, Sendable, CustomStringConver
 }
 
 extension Limits {
-    /// For so long after an order its version may prove itself, and its fallback may come into force.
+    /// How long after an order its new version is on trial, during which its fallback order may be activated.
     package static let trialDuration = MonotonicTime.Duration.seconds(600)
 }

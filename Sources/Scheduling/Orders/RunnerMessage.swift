@@ -1,4 +1,4 @@
-// The messages between `mesh` and mesh-runner, over the runner's socket: 4 bytes of length, big-endian, then one of these. Each
+// The messages between `mesh` and mesh-runner over the runner's socket, each prefixed with its length (4 bytes, big-endian). Each
 // request has one answer.
 
 import Identity
@@ -8,71 +8,70 @@ import Workloads
 package enum RunnerRequest: Hashable, Sendable {
     /// Lists this host's managed workloads and their states.
     case list
-    /// An order for this host alone, for one of mesh's own workloads. `restarts`: a program that runs by an earlier spec is
-    /// started again; without it, it goes on.
+    /// Submits an order for one of mesh's own workloads on this host only. If `restarts` is true, a program running with an
+    /// earlier spec is restarted; otherwise it keeps running.
     case keep([UInt8], restarts: Bool)
-    /// End it, and forget it.
+    /// Stops the workload, and removes it from the managed workloads.
     case forget(WorkloadName)
-    /// End one instance of this host, and start it at once.
+    /// Stops one instance on this host, and starts it again immediately.
     case restart(Slot)
-    /// Take part in deciding which host of the domain runs what.
+    /// Makes the runner participate in scheduling workloads across the domain's hosts.
     case takePart
-    /// A signed `PlacementOrder`, for all hosts.
+    /// Submits a signed `PlacementOrder` for all hosts.
     case place([UInt8])
-    /// The order about this workload that holds; answered by `order`.
+    /// Requests the workload's current order; answered by `order`.
     case order(WorkloadName)
     /// Asks for the workload's previous order.
     case formerOrder(WorkloadName)
-    /// Asks for the next current or former order after this key; answered by `tell`, or `done` at the end.
+    /// Requests the next current or previous order after this key; answered by `tell`, or by `done` at the end.
     case orderAfter(String)
-    /// Stores a workload's previous order, signed again.
+    /// Stores a workload's previous order, which has been signed again.
     case placeFormer([UInt8])
     /// Asks for the status of each host of the domain; answered by `hosts`.
     case hosts
     /// Asks for the workloads that the hosts of the domain are to run; answered by `placed`.
     case placed
-    /// A request about orders and hosts, for the orders of this host alone.
+    /// Wraps a request about orders or hosts, so that it applies to this host's local orders instead of the domain's.
     indirect case own(RunnerRequest)
-    /// Marks the connection as that of the relay to the hosts' shared state. From now on it gets no answers, only entries to
-    /// write.
+    /// Identifies the connection as the relay to the hosts' shared state. From then on it receives no answers, only entries to write.
     case relay
-    /// An entry of the hosts' shared state. An empty key marks the end of the initial entries.
+    /// Delivers an entry of the hosts' shared state. An empty key marks the end of the initial entries.
     case told(key: String, value: [UInt8])
-    /// Answered by `revision` once the runner's revision differs from this one, and so at once for 0. The revision rises with each
-    /// change of orders, hosts or instances. Runners up to 0.2.0 close the connection instead.
+    /// Waits until the runner's revision differs from this one, and is answered by `revision`; 0 returns immediately. The
+    /// revision increases with each change of orders, hosts or instances. Runners up to 0.2.0 close the connection instead.
     case watch(after: UInt64)
     /// Adds an order to this connection's batch, with the `digest` of the order that it is to replace.
     case stage([UInt8], expecting: UInt64)
     /// Adds a workload's previous order to the batch.
     case stageFormer([UInt8])
-    /// Takes all orders of the batch, or none; answered by `done`, `outdated` or `refused`. Runners up to 0.3.0 close the
-    /// connection at the requests of a batch.
+    /// Applies all orders of the batch or none; answered by `done`, `outdated` or `refused`. Runners up to 0.3.0 close the
+    /// connection on any batch request.
     case commit
 }
 
 package enum RunnerAnswer: Hashable, Sendable {
     case list([ManagedWorkload])
     case done
-    /// The problem, and what to do.
+    /// The request was rejected, with a description of the problem and its fix.
     case refused(String, fix: String)
-    /// A signed `PlacementOrder`; nil where there is none.
+    /// A signed `PlacementOrder`, or nil if there is none.
     case order([UInt8]?)
-    /// The host statuses, and whether each host answers.
+    /// The status of each host, and whether it is responding.
     case hosts([PlacedHost])
     case placed(PlacedList)
-    /// Write this into the hosts' shared state; `beat` is only broadcast there.
+    /// An entry to write to the hosts' shared state. The key `beat` is only broadcast, not stored.
     case tell(key: String, value: [UInt8])
-    /// The revision to name in the next `watch`.
+    /// The runner's current revision, to pass to the next `watch`.
     case revision(UInt64)
-    /// The key of an order that isn't the one that a batch expects.
+    /// The batch was rejected, because the current order with this key isn't the expected one.
     case outdated(String)
 }
 
 package struct PlacedHost: Hashable, Sendable {
-    /// A `HostStatus`.
+    /// The host's encoded `HostStatus`.
     package var hostStatus: [UInt8]
     package var isAlive: Bool
-    /// Of a host that is taken for dead: the seconds since its last heartbeat.
+    /// For a host that is presumed dead, the seconds since its last heartbeat.
     package var silence: UInt64?
 
     package init(hostStatus: [UInt8], isAlive: Bool, silence: UInt64? = nil) {
@@ -87,46 +86,46 @@ package struct ManagedWorkload: Hashable, Sendable {
     package enum State: String, Sendable {
         case running
         case ending
-        /// The workload is started after a pause, or once its needs are met.
+        /// The workload will start after a delay, or once its dependencies are met.
         case waiting
-        /// The workload has ended, and was not to be started again.
+        /// The workload has exited, and isn't due to be restarted.
         case ended
-        /// Somebody stopped it.
+        /// The workload was stopped on request.
         case stopped
     }
 
     package var workload: WorkloadName
     package var source: String
     package var state: State
-    /// The process id of its mesh-launch; 0 if none runs.
+    /// The process ID of the instance's mesh-launch, or 0 if it isn't running.
     package var process: Int32
     /// The time in this state; for a waiting instance, the time until its next start.
     package var duration: MonotonicTime.Duration
-    /// Starts after the first one.
+    /// The number of starts after the first.
     package var restarts: UInt64
-    /// How its last run ended; empty where none has.
+    /// A description of how the last run ended, or empty if none has.
     package var lastEnd: String
-    /// The same as a shell would report it, with 128 + N for a signal; nil if it is unknown.
+    /// The last run's exit code as a shell reports it, with 128 + N for signal N. Nil if it is unknown.
     package var exitCode: Int32?
-    /// Nil if there is no check, or nothing runs.
+    /// The result of the health check, or nil if there is no check or the instance isn't running.
     package var health: Health?
     /// The instance's number, from 0.
     package var number: UInt32 = 0
-    /// Whether the hosts of the domain have decided that it runs here.
+    /// Whether the domain's scheduling assigned the instance to this host.
     package var isPlaced = false
-    /// When its schedule has it started next.
+    /// The time of the next scheduled start.
     package var nextRun: WallTime?
-    /// The instance runs, but is still hidden from callers.
+    /// Whether the instance is running but not yet ready, and so is hidden from callers.
     package var isUnready = false
 
-    /// How many instances there are and why, for an autoscaled workload; empty for all others.
+    /// For an autoscaled workload, a description of the number of instances and the reason. Empty otherwise.
     package var scale = ""
 
     package var slot: Slot { Slot(workload, number) }
 
     package struct Health: Hashable, Sendable {
         package enum State: String, Sendable {
-            /// No check has passed yet, and the time to start isn't over.
+            /// No check has passed yet, and the startup period hasn't ended.
             case starting
             case healthy
             case unhealthy
@@ -204,7 +203,7 @@ extension RunnerRequest {
         case (13, 2): self = try .formerOrder(fields.workload(0, "name"))
         case (14, 0): self = .placed
         case (15, 1):
-            // This request can't hold another of its kind, which bounds the recursion.
+            // Reject a nested `own` request, in order to bound the recursion.
             let inner = try fields.bytes(0)
             try fields.require(!inner.starts(with: [0x82, 15]))
             self = try .own(RunnerRequest(canonical: inner))

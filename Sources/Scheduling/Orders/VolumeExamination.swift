@@ -1,4 +1,4 @@
-// A runner's request to `mesh` to test a workload's volumes. Only `mesh` can read directories of an image's users.
+// A runner's request that `mesh` check a workload's volumes, because only `mesh` can read directories owned by an image's users.
 
 import Identity
 import Primitives
@@ -6,33 +6,33 @@ import Workloads
 
 package struct VolumeExamination: Hashable, Sendable {
     package enum Occasion: String, Sendable {
-        /// The workload is about to start. It does so after exit code 0.
+        /// The workload is about to start, and does so only if the check exits with code 0.
         case start
-        /// The same, for the first time since the runner began. The host may have booted from an older disk.
+        /// The workload is about to start for the first time since the runner started. The host may have booted from an older disk.
         case firstStart = "first-start"
-        /// The workload runs, or has just ended, so its volumes are as its programs have left them.
+        /// The workload is running or has just exited, so its volumes are as its programs left them.
         case use
         /// The workload was removed.
         case removal
     }
 
-    /// The hidden command of `mesh`, whose argument is the occasion.
+    /// The hidden subcommand of `mesh` that performs the check. Its argument is the `Occasion`.
     package static let subcommand = "examine-volumes"
-    /// The exit code for a volume that must not be used; its record has the reason.
+    /// The exit code that means that a volume must not be used. The reason is in the volume's record.
     package static let heldCode: Int32 = 3
-    /// The variable with the request.
+    /// The environment variable that carries the encoded request.
     package static let variableName = "MESH_VOLUMES"
 
-    /// As `NAMESPACE/NAME`; see `WorkloadSpec.dataVolumes`.
+    /// The volumes to check, as `NAMESPACE/NAME`; see `WorkloadSpec.dataVolumes`.
     package var volumes: [String]
     package var workload: WorkloadName
     package var mounts: [Mount]
     package var epoch: UInt64
-    /// See `DataSettings`.
+    /// The ID of the machine that the home host's name referred to, and the volumes' copy and protection settings; see `DataSettings`.
     package var homeMachine: UInt64
     package var isCopied: Bool
     package var isProtected: Bool
-    /// Empty for an order that is for this host alone.
+    /// The name of the volumes' home host, or empty if the order is only for this host.
     package var home: String
 
     package init(_ spec: WorkloadSpec) {

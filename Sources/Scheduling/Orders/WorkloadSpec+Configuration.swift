@@ -1,4 +1,4 @@
-// Turns a config into the spec of an order.
+// Converts a workload's configuration into the spec of a deployment order.
 
 import Identity
 import Primitives
@@ -21,9 +21,9 @@ extension WorkloadSpec {
         keepsLog = configuration.log == nil
     }
 
-    /// The spec as an order carries it: with the typed config, and with its text for people and for hosts of earlier releases.
+    /// Returns the spec as an order carries it: with the typed config, and with its text for people and for hosts of earlier releases.
     ///
-    /// - Parameter former: the spec whose running programs take this one over; nil if it needs a start of its own.
+    /// - Parameter former: the spec of the running programs, if they adopt the new spec without a restart; otherwise nil.
     package func embedding(_ original: WorkloadConfiguration, continuing former: WorkloadSpec?)
         -> WorkloadSpec
     {

@@ -3,7 +3,7 @@
 import Workloads
 
 package enum YAMLText {
-    /// A config file that compiles to `configuration` again.
+    /// Returns the text of a config file that compiles back to `configuration`.
     package static func file(_ configuration: WorkloadConfiguration) -> String {
         let plain = WorkloadConfiguration(workload: configuration.workload)
         return ConfigurationKey.all.filter { !$0.isWrittenOnlyIfSet || $0.differs(plain, configuration) }.map
@@ -30,7 +30,7 @@ package enum YAMLText {
         }
     }
 
-    /// `text` as a YAML scalar: plain where no reader can take it for something else.
+    /// Returns `text` as a YAML scalar, quoted unless no parser could mistake it for something else.
     package static func scalar(_ text: String) -> String {
         var text = text
         let (isPlain, needsEscapes) = text.withUTF8(kind)
@@ -40,19 +40,19 @@ package enum YAMLText {
         return "\"" + (needsEscapes ? text.unicodeScalars.map(escaped).joined() : text) + "\""
     }
 
-    /// Texts that mean something else without quotes.
+    /// Words that YAML interprets specially unless they are quoted.
     private static let reserved: Set<String> = [
         "true", "false", "yes", "no", "on", "off", "null", "y", "n", "-", "...", "=",
     ]
 
-    /// For each byte: 0 where a plain scalar may have it, 1 where it needs quotes, 2 where it may need an escape.
+    /// The class of each byte: 0 if a plain scalar may contain it, 1 if it needs quotes, and 2 if it may need an escape.
     private static let ranks: [UInt8] = (0...UInt8.max).map { byte in
         if !(0x20..<0x7F).contains(byte) || "\"\\".utf8.contains(byte) { return 2 }
         let letter = Character(Unicode.Scalar(byte))
         return letter.isLetter || letter.isNumber || "-_./:=+".contains(letter) ? 0 : 1
     }
 
-    /// A large project has millions of scalars, and so this looks at each byte once.
+    /// Determines the quoting that a scalar needs in a single pass, because a large project has millions of scalars.
     private static func kind(_ bytes: UnsafeBufferPointer<UInt8>) -> (isPlain: Bool, needsEscapes: Bool) {
         guard let start = bytes.baseAddress, !bytes.isEmpty else { return (false, false) }
         let count = bytes.count

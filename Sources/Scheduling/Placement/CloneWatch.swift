@@ -1,22 +1,23 @@
-// Two machines run from copies of one disk, and so are one host. The one that started later stands down. Pure.
+// Detects two machines that run from copies of one disk, and so claim to be the same host. The one that started later withdraws.
+// Performs no I/O.
 //
 // Theory of operation
 //
-//   Each heartbeat carries a `RunMark`. A runner that hears its own host's name with the mark of a later run answers in its
-//   next heartbeats, by a code over that run's random number. Only a machine with the host's key can make the code, and it fits
-//   no other run. So another host, which may write any heartbeat, can't make this one stand down.
+//   Each heartbeat carries a `RunMark`. A runner that receives its own host's name with the mark of a later run answers in its
+//   next heartbeats with a MAC of that run's random number. Only a machine with the host's key can compute the MAC, and it is
+//   valid for no other run. So another host, although it can write any heartbeat, can't make this one withdraw.
 
 import Identity
 import Primitives
 
-/// Tells a runner from all others of its host.
+/// Identifies one run of a host's runner, distinguishing it from all other runs with the same host name.
 package struct RunMark: Hashable, Sendable {
     package var number: UInt64
-    /// By the wall clock, in milliseconds.
+    /// The run's start time by the wall clock, in milliseconds.
     package var start: UInt64
-    /// The time of the `HostRestoration` by which the machine became its host; 0 without one.
+    /// The time of the `HostRestoration` by which this machine became the host, or 0 if it wasn't restored.
     package var restoration: UInt64
-    /// The answer to a later run; empty without one.
+    /// A MAC that proves to a later run of the same host that this run is alive. Empty if no later run was seen.
     package var code: [UInt8] = []
 
     package init(number: UInt64, start: UInt64, restoration: UInt64) {
@@ -37,24 +38,25 @@ package struct RunMark: Hashable, Sendable {
 }
 
 package struct CloneWatch: Sendable {
-    /// For this host's heartbeats.
+    /// The mark of this run, which is sent in this host's heartbeats.
     package private(set) var own: RunMark
-    /// Whether an earlier run of this host has proved that it still runs.
+    /// Whether this machine is a clone, because an earlier run of the same host has proved that it is still alive.
     package private(set) var isClone = false
     private let key: [UInt8]
     private var lastHeard: UInt64?
 
-    /// - Parameter secret: known to this host alone.
+    /// - Parameter secret: a secret that only this host knows, from which the MAC key is derived.
     package init(_ own: RunMark, secret: [UInt8]) {
         self.own = own
         key = HMACSHA256.authenticationCode(of: Array("mesh/1 clone of a host".utf8), key: secret)
     }
 
-    /// Takes the mark of a heartbeat with this host's name.
+    /// Processes the run mark of a heartbeat that carries this host's name.
     ///
-    /// - Returns: whether it is of a new other run, which should get a heartbeat at once.
+    /// - Returns: whether it belongs to a newly seen other run, which should be sent a heartbeat immediately.
     package mutating func hear(_ other: RunMark) -> Bool {
-        // Between a restored host and its original the restoration decides.
+        // Ignore this run's own mark, and marks with a different restoration, because the restoration decides between a restored
+        // host and its original.
         guard other.number != own.number, other.restoration == own.restoration else { return false }
         if other.code == code(for: own) { isClone = true }
         if (own.start, own.number) < (other.start, other.number) { own.code = code(for: other) }

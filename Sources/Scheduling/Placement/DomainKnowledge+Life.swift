@@ -1,20 +1,22 @@
-// Which hosts live. A host's silence counts only while it is awaited; `HostWatch` tells how the awaited ones are asked.
+// Failure detection for hosts. A host's silence counts only while its heartbeat is awaited; `HostWatch` describes how awaited
+// hosts are probed.
 //
-// Where many hosts fall silent at once, the cause is more likely a network or an overload than their death. Their assignments are
-// then held, and released one host after the other.
+// If many hosts fall silent together, a network failure or overload is more likely than their death. Their assignments then stay
+// valid for a while, and are released one host at a time.
 
 import Identity
 import Primitives
 import Workloads
 
 extension DomainKnowledge {
-    /// Scales a duration with the number of hosts. Those of earlier releases send heartbeats less often in a large domain.
+    /// Scales a duration with the number of hosts, because hosts of earlier releases send heartbeats less often in a large domain.
     private func paced(_ duration: MonotonicTime.Duration) -> MonotonicTime.Duration {
         let most = Limits.heartbeatsPerSecond
         return duration * max(most, UInt64(hosts.count)) / most
     }
 
-    /// After a false alarm a host has twice the time, so that a link that fails again and again starts programs once.
+    /// Returns how long a host may be silent before it is presumed dead. The time doubles after a false alarm, so that a flapping
+    /// link reschedules programs only once.
     private func silenceLimit(of known: KnownHost) -> MonotonicTime.Duration {
         let isUnsteady = known.falseAlarmAt.map { known.heardAt - $0 < Limits.unsteadyDuration } ?? false
         let isPaced = known.beats == 0 || earlier.contains(known.hostStatus.host)
@@ -22,7 +24,7 @@ extension DomainKnowledge {
         return usual * max(slowdown, known.slowdown, isUnsteady ? 2 : 1)
     }
 
-    /// The host's silence counts from this time on.
+    /// Starts awaiting a host's heartbeat, and measures its silence from `time`.
     mutating func expect(_ host: String, since time: MonotonicTime) {
         guard var known = hosts[host] else { return }
         known.heardAt = time
@@ -36,7 +38,8 @@ extension DomainKnowledge {
         at now: MonotonicTime
     ) -> Bool {
         guard let known = hosts[host], known.beat != beat else { return false }
-        // Heartbeats and statuses travel apart. The assignments of a former run mustn't live on by the heartbeats of the next.
+        // Set aside a heartbeat from a run whose status hasn't arrived, because it must not keep an earlier run's assignments
+        // alive. Heartbeats and statuses travel separately.
         if let run, run != known.hostStatus.begun {
             hosts[host]?.earlyBeat = (run, beat, now)
             return false
@@ -64,13 +67,14 @@ extension DomainKnowledge {
         return now < known.deadline || !awaited.contains(host)
     }
 
-    /// Whether this host knows of others, and has yet to hear any of them.
+    /// Whether this host knows of other hosts, but hasn't received a heartbeat from any of them yet.
     var isAlone: Bool { !absent.isEmpty && hasHeardNobody }
     var hasHeardNobody: Bool { !hosts.isEmpty && hosts.values.allSatisfy { $0.beats == 0 } }
 
-    // MARK: This host's own lateness
+    // MARK: Compensating for this host's own delays
 
-    /// The dead stay dead. Their old assignments would otherwise end the instances that have replaced them.
+    /// Restarts the silence timers after this host was stalled. Dead hosts stay dead, because their old assignments would
+    /// otherwise stop the instances that replaced them.
     mutating func wakeUp(at now: MonotonicTime) {
         for host in awaited {
             expect(host, since: now)
@@ -87,9 +91,9 @@ extension DomainKnowledge {
         }
     }
 
-    // MARK: The ring
+    // MARK: The monitoring ring
 
-    /// When a silent host is reported to all others; nil for one that isn't awaited.
+    /// Returns the time at which a silent host is reported to all other hosts, or nil if its heartbeat isn't awaited.
     func overdueTime(of host: String) -> MonotonicTime? {
         guard awaited.contains(host), let known = hosts[host] else { return nil }
         return max(known.heardAt, known.deadline.before(Limits.refutationDuration))
@@ -99,15 +103,15 @@ extension DomainKnowledge {
         overdueTime(of: host).map { $0 <= now } ?? false
     }
 
-    /// The hosts that the others would have to be told of, if they were overdue.
+    /// The awaited hosts that would have to be reported to the other hosts if their heartbeats became overdue.
     var reportable: [String] {
         guard neighbours != nil else { return [] }
         return awaited.filter { !dead.contains($0) && !earlier.contains($0) && hosts[$0]?.beats != 0 }
     }
 
-    /// Another host misses this one.
+    /// Handles another host's report that `host` is silent.
     ///
-    /// - Returns: whether it is awaited for that reason.
+    /// - Returns: whether this host has started awaiting its heartbeat as a result.
     mutating func suspect(_ host: String, at now: MonotonicTime) -> Bool {
         let since = (now + Limits.refutationDuration).before(Limits.hostSilenceTimeout)
         guard let known = hosts[host], !awaited.contains(host), known.heardAt <= since else { return false }
@@ -115,10 +119,10 @@ extension DomainKnowledge {
         return true
     }
 
-    /// Chooses the neighbours again.
+    /// Chooses this host's ring neighbours again, and the hosts to probe.
     ///
-    /// - Parameter turn: any number that grows by 1 with each call.
-    /// - Returns: the hosts that the next heartbeat asks; nil where all hosts watch each other.
+    /// - Parameter turn: a counter that increases by 1 with each call.
+    /// - Returns: the hosts from which the next heartbeat requests a reply, or nil if all hosts monitor each other.
     mutating func ask(from own: String, turn: UInt64, at now: MonotonicTime) -> Set<String>? {
         guard hosts.count > Limits.watchedHosts else {
             neighbours = nil
@@ -143,7 +147,8 @@ extension DomainKnowledge {
         return awaited.subtracting(dead).union(inTurn).subtracting(earlier)
     }
 
-    /// Each host that has just fallen silent widens the watch, so that a long gap in the ring is found in a few rounds.
+    /// Returns the nearest responsive hosts on one side of the ring. Each host that has just fallen silent adds two more, so that
+    /// a long gap is found in a few rounds.
     private func nearest(in side: some Sequence<String>, at now: MonotonicTime) -> [String] {
         var (found, wanted) = ([String](), Limits.watchedHosts / 2)
         for host in side where !earlier.contains(host) {
@@ -157,9 +162,9 @@ extension DomainKnowledge {
         return found
     }
 
-    // MARK: Verdicts
+    // MARK: Declaring hosts dead
 
-    /// When the next living host is taken for dead if it stays silent, or the next absent one's assignments end.
+    /// The next time at which a silent host will be presumed dead, or an absent host's assignments will expire.
     var nextSilence: MonotonicTime? {
         let reboot: MonotonicTime? = rebooting.compactMap { hosts[$0]?.heardAt }.min().map {
             $0 + Limits.rebootDuration
@@ -199,7 +204,7 @@ extension DomainKnowledge {
         rebooting = awaited
     }
 
-    /// Whether another host keeps the workload for after its reboot.
+    /// Returns whether another host has reserved the workload, in order to run it again after its reboot.
     func isKeptOverReboot(_ name: WorkloadName) -> Bool {
         living.union(rebooting).contains { hosts[$0]?.hostStatus.details.returning.contains(name) == true }
     }
@@ -227,28 +232,30 @@ extension MonotonicTime {
 }
 
 extension Limits {
-    /// A host that is silent for this long is taken for dead. Heartbeats delayed by a 2 s partition mostly arrive in time.
+    /// How long a host may be silent before it is presumed dead. Heartbeats delayed by a 2 s partition mostly arrive in time.
     package static let hostSilenceTimeout = MonotonicTime.Duration.milliseconds(3_250)
-    /// The last part of that time, in which all hosts ask the silent one.
+    /// The final part of `hostSilenceTimeout`, during which all hosts probe the silent host.
     static let refutationDuration = MonotonicTime.Duration.milliseconds(1_500)
-    /// For so long after a host was taken for dead by a short silence, it may be silent for twice as long.
+    /// How long a host's silence timeout stays doubled after it was wrongly presumed dead because of a short silence.
     static let unsteadyDuration = MonotonicTime.Duration.seconds(600)
     /// How long a workload with data in its own files waits for a host that was shut down.
     package static let rebootDuration: MonotonicTime.Duration = .seconds(300)
-    /// How long this host waits after its start to hear from the hosts that it knows from the disk.
+    /// How long this host waits after starting for heartbeats from the hosts that it knows from its disk.
     package static let returnDuration = MonotonicTime.Duration.seconds(8)
-    /// Beyond so many hosts, those of earlier releases share this number of heartbeats a second.
+    /// The total heartbeats per second of hosts of earlier releases, which they share if the domain has more hosts than that.
     static let heartbeatsPerSecond: UInt64 = 100
-    /// The number of a host's neighbours in the ring.
+    /// The number of ring neighbours that each host monitors.
     static let watchedHosts = 4
-    /// The heartbeats between two that ask a further host.
+    /// The interval, in heartbeats, at which one additional host beyond the neighbours is probed.
     static let probeBeats: UInt64 = 4
-    /// The most dead hosts that one heartbeat asks.
+    /// The maximum number of dead hosts that one heartbeat probes.
     static let askedDeadMaximum = 8
-    /// Assignments are held where so many hosts have fallen silent within that time: over a third of all, or all that are watched.
+    /// Assignments stay valid if at least this many hosts fall silent within `massSilenceDuration`, and they are over a third of
+    /// all hosts or all monitored ones.
     static let massSilenceHostsMinimum = 3
     static let massSilenceDuration = MonotonicTime.Duration.seconds(30)
-    /// The first host's assignments are held for so long. The others follow at intervals, all within about `releaseDuration`.
+    /// After a mass silence, how long the first host's assignments stay valid. The other hosts follow at intervals, all within
+    /// about `releaseDuration`.
     package static let holdDuration = MonotonicTime.Duration.seconds(15)
     static let releaseIntervalMaximum = MonotonicTime.Duration.seconds(5)
     static let releaseDuration = MonotonicTime.Duration.seconds(100)

@@ -10,21 +10,21 @@ struct DomainKnowledge: Sendable {
         var beat: UInt64
         /// When the host's heartbeat last changed, or this host began to await it.
         var heardAt: MonotonicTime
-        /// See `HeartbeatRequests.slowdown`.
+        /// The factor by which the host has requested longer timeouts; see `HeartbeatRequests.slowdown`.
         var slowdown: UInt64 = 1
         var silenceLimit = Limits.hostSilenceTimeout
-        /// How many of its heartbeats were heard. After some, its host status is that of its present life.
+        /// The number of heartbeats received from the host. After a few, its status is known to be from its current run.
         var beats = 0
         /// The resource usage of the host's instances, from its last heartbeat.
         var usages: [Slot: InstanceScaler.Usage] = [:]
-        /// The end of the last short silence for which the host was, or would have been, taken for dead.
+        /// The end of the last short silence for which the host was, or would have been, wrongly presumed dead.
         var falseAlarmAt: MonotonicTime?
         /// Whether the host has restarted since its last heartbeat, so that its silence was no false alarm.
         var hasRestarted = false
-        /// The last heartbeat of a run whose status hasn't come. It counts once that status is here.
+        /// The last heartbeat from a run whose status hasn't arrived yet. It is processed when that status arrives.
         var earlyBeat: (run: UInt64, beat: UInt64, at: MonotonicTime)?
 
-        /// When the host is taken for dead, if it is awaited and stays silent.
+        /// The time at which the host is presumed dead, if its heartbeat is awaited and none arrives.
         var deadline: MonotonicTime { heardAt + silenceLimit }
     }
 
@@ -34,39 +34,41 @@ struct DomainKnowledge: Sendable {
     private(set) var everywhere: Set<WorkloadName> = []
     /// The autoscaled workloads.
     private(set) var scaled: Set<WorkloadName> = []
-    /// For each slot, the other hosts that have an assignment, and those that made a reservation. Dead hosts are included.
+    /// For each instance slot, the other hosts that have an assignment for it, and those that made a reservation. Dead hosts are
+    /// included.
     private(set) var claimants: [Slot: [String]] = [:]
     private(set) var askers: [Slot: [String]] = [:]
-    /// The other hosts that were alive at the last decision, and those that weren't.
+    /// The other hosts that were alive at the last placement decision, and those that were dead.
     var living: Set<String> = []
     var dead: Set<String> = []
-    /// Hosts whose assignments count though they are silent: those that are known from the disk and weren't heard yet, since this
-    /// host may be the one that was away, and those that are `held`.
+    /// Silent hosts whose assignments still apply. These are the `held` hosts, and those known from disk that haven't sent a
+    /// heartbeat yet, because this host may be the one that was offline.
     var absent: Set<String> = []
-    /// Until when the assignments of hosts count that have fallen silent together with many others.
+    /// For each host that fell silent together with many others, the time until which its assignments stay valid.
     var held: [String: MonotonicTime] = [:]
     /// The silent hosts that have announced a reboot, and are still awaited.
     var rebooting: Set<String> = []
-    /// When a host came or went last.
+    /// The last time at which a host joined, left, died or came back.
     var changedAt = MonotonicTime(nanoseconds: 0)
     /// Whether a host was added or forgotten since the last decision.
     var areHostsChanged = false
-    /// The hosts whose silence counts. The others live until one that watches them says otherwise.
+    /// The hosts whose heartbeats this host is waiting for. Any other host counts as alive until a host that monitors it reports
+    /// otherwise.
     var awaited: Set<String> = []
-    /// The hosts that this one watches; nil for all.
+    /// The ring neighbours that this host monitors, or nil if it monitors all hosts.
     var neighbours: Set<String>?
-    /// Hosts of earlier releases, by their last heartbeat.
+    /// The hosts that run an earlier release, judging by their last heartbeat.
     var earlier: Set<String> = []
-    /// All other hosts in the order of the ring, from this host on; empty until it is needed.
+    /// All other hosts in ring order, starting after this host. Computed on demand, and empty until then.
     var ring: [String] = []
     var anyHeardAt = MonotonicTime(nanoseconds: 0)
-    /// The factor of the timeouts, which is above 1 while this host is late itself.
+    /// The factor applied to the silence timeouts, which is above 1 while this host is itself running late.
     var slowdown: UInt64 = 1
-    /// Workloads that may have open slots, because of changes since the last check.
+    /// The workloads to check for unfilled instance slots, because of changes since the last check.
     var doubts: Set<WorkloadName> = []
-    /// Slots that were seen to serve.
+    /// The instance slots that have been seen serving since their workload was last stopped.
     private(set) var served: Set<Slot> = []
-    /// Hosts that were removed, and when, by the wall clock.
+    /// The removed hosts, each with the wall clock time of its removal.
     private var forgotten: [String: UInt64] = [:]
 
     mutating func take(_ spec: PlacedSpec) {
@@ -90,7 +92,7 @@ struct DomainKnowledge: Sendable {
         specs[name] = nil
     }
 
-    /// How many instances there are to be from now on.
+    /// Sets the number of instances of an autoscaled workload.
     mutating func scale(_ name: WorkloadName, to count: UInt64) {
         guard let before = specs[name]?.count else { return }
         specs[name]?.scaled = count
@@ -102,7 +104,7 @@ struct DomainKnowledge: Sendable {
     mutating func take(_ other: HostStatus, at now: MonotonicTime) {
         if let time = forgotten[other.host], other.begun <= time { return }
         guard let known = hosts[other.host] else {
-            // Whether the host lives is known once its beat changes; until then it has the benefit of the doubt.
+            // Treat a new host as alive for now. Its liveness is confirmed when a new heartbeat arrives.
             hosts[other.host] = KnownHost(hostStatus: other, beat: 0, heardAt: now)
             (areHostsChanged, ring) = (true, [])
             expect(other.host, since: now)
@@ -130,7 +132,7 @@ struct DomainKnowledge: Sendable {
         index(known.hostStatus, HostStatus(host: host, begun: 0))
     }
 
-    /// A host that was given up is believed again.
+    /// Accepts statuses from a removed host again. Returns whether the host had been removed.
     mutating func readmit(_ host: String) -> Bool { forgotten.removeValue(forKey: host) != nil }
 
     private mutating func index(_ old: HostStatus?, _ new: HostStatus) {
@@ -148,7 +150,7 @@ struct DomainKnowledge: Sendable {
         doubtChanges(from: old, to: new)
     }
 
-    /// After so many heartbeats a host's status is that of its present life.
+    /// The number of heartbeats after which a host's status is known to be from its current run.
     static let surelyLiving = 3
 
     mutating func noteServing(_ hostStatus: HostStatus) {
@@ -157,11 +159,11 @@ struct DomainKnowledge: Sendable {
         }
     }
 
-    // MARK: Doubts
+    // MARK: Marking workloads to be checked again
 
     mutating func doubtAll() { doubts = Set(specs.keys) }
 
-    /// A host that comes or goes fills or opens only the slots that it claims.
+    /// Marks the workloads assigned to `host` for checking. A host that comes or goes affects only its own slots.
     mutating func doubtAssignments(of host: HostStatus) {
         for slot in host.assignments.keys { doubts.insert(slot.workload) }
     }

@@ -7,7 +7,7 @@ import Workloads
 struct HostLoads {
     private struct Load {
         var reserved = PlacementSettings.Reserve()
-        /// The load in which an instance that reserves nothing still counts for a little.
+        /// The estimated load, in which an instance that reserves nothing still counts for a small amount.
         var assumed = PlacementSettings.Reserve()
 
         mutating func add(_ reserve: PlacementSettings.Reserve) {
@@ -19,7 +19,7 @@ struct HostLoads {
     }
 
     private var loads: [String: Load] = [:]
-    /// Each host's number of instances of the workload that was counted last.
+    /// The number of instances on each host of the workload most recently passed to `count`.
     private var siblings: (workload: WorkloadName, counts: [String: Int])?
 
     init(_ knowledge: DomainKnowledge, _ own: HostStatus) {
@@ -68,11 +68,11 @@ struct HostLoads {
             && (need.processors == 0 || used.processors + need.processors <= host.capacity.processors)
     }
 
-    /// A host's sort key, lowest first: its instances of the workload, then how full it would be.
+    /// Returns a host's sort key for placement, lowest first: its number of instances of the workload, then how full it would be.
     func order(of host: HostStatus, for spec: PlacedSpec) -> (Int, UInt64) {
         var load = loads[host.host] ?? Load()
         load.add(spec.placement.reserve)
-        // In parts of a million, since small things on a large host would all weigh the same.
+        // Use parts per million, because with less precision all small loads on a large host would be equal.
         let fullness = max(
             load.assumed.memory / max(1, host.capacity.memory / 1_000_000),
             load.assumed.processors * 1_000_000 / max(1, host.capacity.processors))

@@ -9,7 +9,7 @@ package struct HostAnswer: Hashable, Sendable {
     /// A rule that keeps a workload off a host.
     package enum Obstacle: Hashable, Sendable {
         case duty(HostStatus.Duty)
-        /// The workload must not run twice, and is bound to this host.
+        /// The workload must not run twice, and is bound to the named home host.
         case home(String)
         case condition(PlacementSettings.Condition)
         case volume(String, on: [String])
@@ -18,9 +18,9 @@ package struct HostAnswer: Hashable, Sendable {
     package enum Verdict: Hashable, Sendable {
         case silent
         case runs([Slot])
-        /// At least one of these slots isn't ready yet.
+        /// The host is starting these instances, at least one of which isn't ready yet.
         case starts([Slot])
-        /// See `refusal`.
+        /// The host refuses to run the workload, for the reason in `refusal`.
         case refuses
         /// The host is the workload's home host, and starts it once it has stopped on the named host.
         case follows(String, isAlive: Bool)
@@ -30,17 +30,17 @@ package struct HostAnswer: Hashable, Sendable {
 
     package let host: String
     package let verdict: Verdict
-    /// The host's refusal of the newest version.
+    /// The host's reason for refusing the workload's newest version, if it does.
     package let refusal: HostStatus.Refusal?
     package let waits: [BudgetWait]
     package var pressure: HostPressure?
 
     package var isStarting: Bool { if case .starts = verdict { true } else { false } }
-    /// Whether the host has none of the instances, and may yet take one.
+    /// Whether the host has no instance of the workload, but could run one.
     package var isCandidate: Bool {
         if case .follows(_, let isAlive) = verdict { isAlive } else { verdict == .could }
     }
-    /// Whether the host has an instance, or may yet take one.
+    /// Whether the host has an instance of the workload, or could run one.
     package var isWilling: Bool {
         if case .runs = verdict { true } else { isStarting || isCandidate }
     }
@@ -65,7 +65,7 @@ extension HostPlacer {
         updateInstanceCounts(isNewcomer: true, at: now)
     }
 
-    /// Each host's answer. Hosts count as alive if they were at the last decision.
+    /// Returns each host's placement status for the workload. Hosts count as alive if they were at the last placement decision.
     package func answers(to name: WorkloadName) -> [HostAnswer] {
         guard let spec = specs[name] else { return [] }
         return allHosts.map { host in

@@ -1,11 +1,11 @@
-// Decides whether each local slot keeps running, is updated, is handed over or stops.
+// Decides whether each local instance keeps running, is updated, is handed over to another host, or stops.
 
 import Identity
 import Primitives
 import Workloads
 
 extension HostPlacer {
-    /// Adopts the launches that the host status lacks. They were started before this placer.
+    /// Creates assignments for running instances that the host status lacks, because they were started before this placer.
     mutating func adopt(_ launches: [Slot: Launch]) {
         for (slot, launch) in launches where hostStatus.assignments[slot] == nil {
             hostStatus.assignments[slot] = HostStatus.Assignment(
@@ -51,7 +51,7 @@ extension HostPlacer {
         if let spec = specs[slot.workload], claim.version != spec.version {
             let hasFailed = isBlockedByFailedVersion(launch, spec)
             let isNext = isNextToUpdate(of: slot, launch, spec)
-            // If the budget allows no disruption, the replacement starts elsewhere first, as for a single
+            // If the disruption budget allows no instance to stop, start the replacement on another host first, as for a single
             // instance.
             let isNeeded = spec.mayMove && budget(of: spec)?.spared == 0
             let mayOverlap: Bool = spec.mayOverlap && !facts.restartsInPlace.contains(slot.workload)
@@ -96,7 +96,7 @@ extension HostPlacer {
         }
     }
 
-    /// Returns why a local slot should stop, or nil if it should keep running.
+    /// Returns the reason why a local instance should stop, or nil if it should keep running.
     private mutating func reasonToStop(
         _ slot: Slot, _ claim: HostStatus.Assignment, _ launch: Launch?, at now: MonotonicTime
     ) -> String? {
@@ -113,11 +113,11 @@ extension HostPlacer {
             else { return nil }
             return "the workload is moving to \(spec.placement.home)"
         }
-        // An eligible host takes the next version of a finished run, which must not also start here.
+        // Release a finished job on an ineligible host, because another host runs its next version, which must not also start here.
         if claim.isOver, spec.placement.home.isEmpty, isLeaving(slot, hostStatus.host) {
             return "this host is no longer eligible"
         }
-        // A status loaded from disk may be stale, so it never stops an instance.
+        // Ignore absent hosts, because a status loaded from disk may be stale and must never stop an instance.
         let others = otherHolders(of: slot).filter {
             !knowledge.absent.contains($0) && !isLeased(slot.workload, on: $0)
         }
@@ -139,7 +139,7 @@ extension HostPlacer {
         return giveUp(slot, spec, launch, at: now)
     }
 
-    /// Gives a slot that fails to run here to another host, if an eligible one exists.
+    /// Returns a reason to stop an instance that fails here, if another host is eligible to run it, and otherwise nil.
     private mutating func giveUp(
         _ slot: Slot, _ spec: PlacedSpec, _ launch: Launch?, at now: MonotonicTime
     ) -> String? {
@@ -163,7 +163,8 @@ extension HostPlacer {
         else {
             return nil
         }
-        // Each move leaves a volume behind, so a version that fails everywhere would fill the disks.
+        // Move a version that writes volumes only once. Each move leaves a volume behind, so a version that fails everywhere
+        // would fill the disks.
         if facts.volumeWriters.contains(slot.workload),
             abandonedVersions.updateValue(spec.version, forKey: slot) == spec.version
         {
@@ -186,7 +187,7 @@ extension HostPlacer {
             ? hostStatus.assignments[slot] : knowledge.hosts[host]?.hostStatus.assignments[slot]
     }
 
-    /// Returns the other hosts that hold a slot and are presumed alive, or on which it has finished.
+    /// Returns the other hosts that are assigned the instance slot and are presumed alive, or on which its job has finished.
     private func otherHolders(of slot: Slot) -> [String] {
         (knowledge.claimants[slot] ?? []).filter { host in
             guard let claim = claim(of: slot, by: host) else { return false }
@@ -196,7 +197,7 @@ extension HostPlacer {
         }
     }
 
-    /// Whether another living host has an instance that is ready.
+    /// Returns whether another live host has a ready instance of the workload.
     package func isServedElsewhere(_ name: WorkloadName) -> Bool {
         (0..<max(1, specs[name]?.count ?? 1)).contains { number in
             let slot = Slot(name, number)
@@ -211,8 +212,8 @@ extension HostPlacer {
         return otherHolders(of: slot) + (isOwn ? [hostStatus.host] : [])
     }
 
-    /// Whether `one` wins the slot over `other`: a host that stays beats one that hands over, then the lower
-    /// epoch wins.
+    /// Returns whether host `one` wins a contested instance slot over `other`. A host that stays beats one that is handing over,
+    /// and then the lower epoch wins.
     private func precedes(_ one: String, _ other: String, _ slot: Slot) -> Bool {
         func order(_ host: String) -> (Int, UInt64, UInt64) {
             (
@@ -223,7 +224,7 @@ extension HostPlacer {
         return order(one) < order(other)
     }
 
-    /// Whether a host must hand the slot over.
+    /// Returns whether `host` must hand the instance slot over to another host.
     func isLeaving(_ slot: Slot, _ host: String) -> Bool {
         guard let known = host == hostStatus.host ? hostStatus : knowledge.hosts[host]?.hostStatus,
             let spec = specs[slot.workload]

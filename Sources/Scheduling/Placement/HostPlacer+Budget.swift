@@ -9,7 +9,7 @@ import Workloads
 
 extension HostPlacer {
     struct Budget {
-        /// How many instances may be unavailable at once, and how many are.
+        /// The number of instances that may be unavailable at the same time, and the number that currently are.
         let spared: UInt64
         let missing: UInt64
         let total: UInt64
@@ -46,7 +46,7 @@ extension HostPlacer {
         return budget.missing + UInt64(before) < spared
     }
 
-    /// Returns all slots that share the workload's budget.
+    /// Returns all instance slots that share the workload's disruption budget.
     private func slots(with spec: PlacedSpec) -> [Slot] {
         guard let budget = spec.placement.budget else { return [] }
         let members =
@@ -74,7 +74,7 @@ extension HostPlacer {
         }
     }
 
-    /// Returns nil unless the instance has a pending disruption that is subject to a budget.
+    /// Describes why the instance's update or move is waiting for the disruption budget. Returns nil if it isn't.
     func budgetWait(of slot: Slot, on host: String) -> BudgetWait? {
         guard let spec = specs[slot.workload], let rule = spec.placement.budget,
             let budget = budget(of: spec),

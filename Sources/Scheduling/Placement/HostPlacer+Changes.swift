@@ -10,7 +10,7 @@ import Workloads
 
 extension HostPlacer {
     func isNextToUpdate(of slot: Slot, _ launch: Launch?, _ spec: PlacedSpec) -> Bool {
-        // The previous version can no longer be started.
+        // An instance that isn't running is updated immediately, because its previous version can no longer be started.
         guard let launch else { return true }
         // A dependency, such as a migration, must run its new version before its dependents do.
         guard awaitedNeed(of: spec, byNewest: true) == nil else { return false }
@@ -18,7 +18,7 @@ extension HostPlacer {
         case .starting, .failing: return true
         case .ready, .completed, .ending: break
         }
-        // Port relays don't wait, since they have to follow their targets.
+        // mesh's own workloads, the port relays, don't wait their turn, because they have to follow their targets.
         if IdentityPattern.meshOwn.matches(slot.workload) { return true }
         return spec.isForEachHost ? isNextHostToUpdate(slot, spec) : isNextInstanceToUpdate(slot, spec)
     }
@@ -34,7 +34,7 @@ extension HostPlacer {
             let changed = claims.filter { $0.version == spec.version }
             guard changed.allSatisfy(\.isProved) else { return false }
             if number > slot.number || !changed.isEmpty { return true }
-            // Wait for an earlier slot that no host has, unless no host can take it.
+            // Wait for an earlier instance slot that is unassigned, unless no host can accept it.
             return claims.isEmpty && (!holders.isEmpty || !isPlaceable(other, spec))
         }
     }

@@ -8,7 +8,8 @@ import Primitives
 import Workloads
 
 extension HostPlacer {
-    /// - Parameter isNewcomer: this host decides nothing yet.
+    /// Updates the instance counts of autoscaled workloads. `isNewcomer` means that this host has just connected and makes no
+    /// decisions yet.
     mutating func updateInstanceCounts(isNewcomer: Bool, at now: MonotonicTime) {
         for name in scalers.keys where !knowledge.scaled.contains(name) { scalers[name] = nil }
         for name in hostStatus.counts.keys where !knowledge.scaled.contains(name) {
@@ -46,7 +47,7 @@ extension HostPlacer {
         hostStatus.counts[name] = HostStatus.Count(number: count, reason: scaler.reason)
     }
 
-    /// The usage of an instance that is ready, wherever it runs.
+    /// Returns the resource usage of a ready instance, on whichever host it runs.
     private func usage(of slot: Slot) -> InstanceScaler.Usage? {
         for host in holders(of: slot) {
             guard let standing = claim(of: slot, by: host)?.standing,
@@ -69,7 +70,7 @@ extension HostPlacer {
 }
 
 extension HostPlacer {
-    /// How many instances a workload has and why, for display; nil unless it is autoscaled.
+    /// Returns a description of a workload's instance count and the reason for it, or nil unless the workload is autoscaled.
     package func scale(of name: WorkloadName) -> String? {
         guard let spec = specs[name], spec.isScaled, let range = spec.placement.range else { return nil }
         let reason =
@@ -80,7 +81,7 @@ extension HostPlacer {
 }
 
 extension InstanceRange {
-    /// `3 instances (min 2, max 10): …`
+    /// Formats an instance count for display, such as `3 instances (min 2, max 10): …`.
     package func wording(of count: UInt64, _ reason: String) -> String {
         "\(count) instance\(count == 1 ? "" : "s") (min \(least), max \(most)): \(reason)"
     }

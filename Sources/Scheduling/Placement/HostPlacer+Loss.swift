@@ -4,8 +4,8 @@ import Identity
 import Workloads
 
 extension HostPlacer {
-    /// Predicts placement, on a placer whose view excludes `lost`. Omits per-host instances and those with a
-    /// home host, which don't move.
+    /// Predicts where the instances of `lost` would run. The placer's view must exclude that host. Omits per-host instances and
+    /// those bound to a home host, which don't move.
     ///
     /// - Returns: each slot's next host, or nil if no host would accept it.
     package func successors(of lost: HostStatus) -> [(slot: Slot, host: String?)] {

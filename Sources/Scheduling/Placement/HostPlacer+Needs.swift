@@ -9,7 +9,8 @@ import Primitives
 import Workloads
 
 extension HostPlacer {
-    /// - Parameter byNewest: whether to ignore outdated instances, as `completed` always does.
+    /// Returns whether a dependency's condition is met. `byNewest` ignores outdated instances, as the `completed` condition
+    /// always does.
     package func isMet(_ need: Need, byNewest: Bool = false) -> Bool {
         guard let needed = specs[need.workload], !needed.isRemoved else {
             return facts.metNeeds.contains(need)
@@ -18,7 +19,7 @@ extension HostPlacer {
             let claim = instance.claim
             guard claim.signs.meets(need.condition) else { return false }
             if byNewest || need.condition == .completed, claim.version != needed.version { return false }
-            // A status loaded from disk may be stale.
+            // An absent host's status was loaded from disk and may be stale, so trust only its completed instances.
             return claim.standing == .completed || !knowledge.absent.contains(instance.host)
         }
     }

@@ -59,7 +59,7 @@ extension HostPlacer {
             openSlots[name] = nil
             guard let spec = specs[name], spec.count > 0 else { continue }
             let open = (0..<spec.count).map { Slot(name, $0) }.filter { slot in
-                // An exclusive workload starts only after all its previous hosts report that it has stopped.
+                // A workload bound to a home host starts only after all its previous hosts report that it has stopped.
                 guard spec.placement.home.isEmpty else {
                     return hostStatus.assignments[slot] == nil
                         && (knowledge.claimants[slot] ?? []).allSatisfy { isLeased(name, on: $0) }
@@ -71,12 +71,12 @@ extension HostPlacer {
         knowledge.doubts = []
     }
 
-    /// Whether another host's assignment may be ignored, since its programs stop when its lease expires.
+    /// Returns whether another host's assignment may be ignored, because its programs stop when its lease expires.
     func isLeased(_ name: WorkloadName, on host: String) -> Bool {
         facts.leased.contains(name) && knowledge.hosts[host]?.hostStatus.details.leases.isEmpty == false
     }
 
-    /// Whether the slot has served before, and so needn't wait for dependencies that were lost with it. False
+    /// Returns whether the instance slot has served before, and so needn't wait for dependencies that were lost with it. False
     /// while an outdated instance still holds the slot.
     private func isReplacement(_ slot: Slot, _ spec: PlacedSpec) -> Bool {
         knowledge.served.contains(slot)
@@ -143,7 +143,7 @@ extension HostPlacer {
         }
         withdrawReservation(slot)
         guard let host = chooseHost(slot, spec, timedOutHosts, &loads) else {
-            // Hosts that were skipped may answer by now.
+            // Try again later, because the hosts that timed out may respond by then.
             if !timedOutHosts.isEmpty { wake(at: now + Limits.reservationTimeout) }
             return nil
         }
@@ -154,15 +154,16 @@ extension HostPlacer {
         return host
     }
 
-    /// The timeout grows under overload, because a skipped host may only be slow and still start the slot.
+    /// Returns how long a reserved host has to accept. The timeout grows under overload, because a skipped host may only be slow
+    /// and still start the instance.
     private func reservationTimeout(after timedOutHosts: Set<String>) -> MonotonicTime.Duration {
         Limits.reservationTimeout * max(knowledge.slowdown, 1 << UInt64(min(timedOutHosts.count, 3)))
             + statusPause
             * 2
     }
 
-    /// Whether a host may run the slot. If the workload has failed everywhere and runs nowhere, any may
-    /// retry.
+    /// Returns whether a host may run the instance slot. If the workload has failed everywhere and runs nowhere, a host on which
+    /// it failed may retry.
     func mayTake(_ slot: Slot, _ spec: PlacedSpec, _ host: HostStatus) -> Bool {
         if isEligible(host, for: spec) { return true }
         guard hasFailed(spec, on: host), holders(of: slot).isEmpty else { return false }
@@ -171,7 +172,7 @@ extension HostPlacer {
         return isEligible(healthy, for: spec) && !livingHosts.contains { isEligible($0, for: spec) }
     }
 
-    /// An epoch above that of every known assignment of the slot.
+    /// Returns an epoch higher than that of every known assignment of the slot.
     private func nextEpoch(of slot: Slot) -> UInt64 {
         let claims = (knowledge.claimants[slot] ?? []).compactMap { claim(of: slot, by: $0)?.epoch }
         return 1 + max(claims.max() ?? 0, hostStatus.assignments[slot]?.epoch ?? 0)
@@ -186,7 +187,7 @@ extension HostPlacer {
             knowledge.hasHeardNobody ? hostStatus.begun : 0)
     }
 
-    /// Whether this host places a workload once the host that first placed it is gone.
+    /// Returns whether this host is the workload's coordinator, which places its instances after the initial placement.
     func isCoordinator(for workload: WorkloadName) -> Bool {
         let own = HostRanking.rank(hostStatus.host, for: Slot(workload))
         return knowledge.living.allSatisfy {

@@ -32,7 +32,7 @@ extension HostPlacer {
         handover = (slot, now)
     }
 
-    /// Returns the host that would take the slot over, or nil if there is none or it is under pressure.
+    /// Returns the host that would take over the instance, or nil if there is none or it is under resource pressure.
     func handoverTarget(for slot: Slot, _ spec: PlacedSpec) -> String? {
         var loads: HostLoads?
         guard let host = chooseHost(slot, spec, [], &loads),

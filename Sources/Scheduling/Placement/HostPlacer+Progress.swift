@@ -43,7 +43,7 @@ package struct Progress: Sendable {
         case underWay
         /// An instance of the newest version has exited or is unhealthy.
         case failed(PlacedInstance)
-        /// No host accepts the remaining instances; `answers(to:)` has the reasons.
+        /// No host accepts the remaining instances; `answers(to:)` returns the reasons.
         case refused
     }
 
@@ -97,10 +97,10 @@ extension HostPlacer {
         return remainingInstances(of: spec).filter { $0.claim.version == spec.version }
     }
 
-    /// The instances on living hosts that the order no longer asks for, and that haven't exited: those of an earlier version, those
-    /// beyond the count, and those on a host that is no longer eligible.
+    /// Returns the instances on live hosts that the deployment order no longer wants and that haven't exited: those of an earlier
+    /// version, those beyond the count, and those on a host that is no longer eligible.
     package func retiringInstances(of name: WorkloadName) -> [PlacedInstance] {
-        // Hosts of different releases run different port relays for the same order.
+        // Skip mesh's own workloads, because hosts of different releases run different port relays for the same order.
         guard specs[name] != nil, !IdentityPattern.meshOwn.matches(name) else { return [] }
         let wanted: Set<PlacedInstance> = Set(newestInstances(of: name))
         return livingHosts.flatMap { host -> [PlacedInstance] in
@@ -116,7 +116,7 @@ extension HostPlacer {
         return instances(of: spec).contains { $0.claim.version == spec.version && $0.claim.isProved }
     }
 
-    /// Whether the program stays up: false after a failure, nil if it started too recently to know.
+    /// Returns whether the program stays up: false after a failure, and nil if it started too recently to know.
     package func lasts(_ name: WorkloadName, in scope: OrderScope) -> Bool? {
         let progress: Progress = progress(of: name, in: scope)
         guard let spec = specs[name], !hasProved(name), progress.former.isEmpty, progress.waitReason == nil
@@ -143,7 +143,7 @@ extension HostPlacer {
         return former.lazy.compactMap { budgetWait(of: $0.slot, on: $0.host) }.first.map { .budget($0) }
     }
 
-    /// The workload's slots that no host has.
+    /// Returns the workload's instance slots that aren't assigned to any host.
     package func unassigned(of name: WorkloadName) -> [Slot] {
         guard let spec = specs[name] else { return [] }
         return (0..<(spec.isForEachHost ? 1 : spec.count)).map { Slot(name, $0) }.filter { slot in
@@ -185,7 +185,7 @@ extension HostPlacer {
         return !isTried && !answers.contains(where: \.isCandidate)
     }
 
-    /// - Parameter before: the workloads that wait for this one.
+    /// Returns the unmet dependency that blocks `spec`, if any. `before` holds the workloads that wait for this one, to detect cycles.
     private func needWaitReason(of spec: PlacedSpec, in scope: OrderScope, before: Set<WorkloadName>)
         -> WaitReason?
     {

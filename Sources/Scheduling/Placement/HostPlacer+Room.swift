@@ -20,8 +20,8 @@ extension HostPlacer {
         if let condition = spec.placement.conditions.first(where: { !host.meets($0) }) {
             return .condition(condition)
         }
-        // A home host that has lost a volume still accepts the slot, so that its gate can block the start,
-        // report the recovery options and release the lease.
+        // A volume's home host accepts the instance even if it has lost the volume, so that the check before the start can block
+        // it, report the recovery options and release the lease.
         guard !spec.isGated(on: host) else { return nil }
         for volume in spec.volumes.sorted() where !host.volumes.contains(volume) {
             let there = allHosts.filter {

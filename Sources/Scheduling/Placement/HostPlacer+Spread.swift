@@ -35,14 +35,14 @@ extension HostPlacer {
             host.reservations.isEmpty
                 && !host.assignments.values.contains { $0.standing == .leaving || $0.standing == .ending }
         }
-        // All hosts choose the same instance.
+        // Every host computes the same choice, so only one instance in the domain moves.
         guard isQuiet, let (host, slot) = crowded.min(by: { $0.0 < $1.0 }), host == hostStatus.host else {
             return
         }
         handover = (slot, now)
     }
 
-    /// An instance that could move to a host with at least two fewer instances of its workload.
+    /// Returns an instance on `host` that could move to a host with at least two fewer instances of its workload.
     private func surplus(of host: HostStatus) -> Slot? {
         let groups = Dictionary(grouping: host.assignments.keys, by: \.workload).filter { $0.value.count > 1 }
         for (name, slots) in groups.sorted(by: { $0.key < $1.key }) {

@@ -37,7 +37,7 @@ package struct HostPlacer: Sendable {
         package var details = HostStatus.Details()
         /// Whether the host has just connected. It reports its status, but makes no decisions yet.
         package var isNewcomer = false
-        /// Why the host can't run certain workloads, regardless of capacity.
+        /// The reason why the host can't run each of certain workloads, regardless of capacity.
         package var obstacles: [WorkloadName: String] = [:]
         /// Dependencies satisfied by workloads that this placer doesn't manage.
         package var metNeeds: Set<Need> = []
@@ -86,7 +86,7 @@ package struct HostPlacer: Sendable {
         }
     }
 
-    /// An instruction to the runner. It is repeated until the launches show that it was carried out.
+    /// An instruction to the runner to start or stop an instance. It is repeated until the runner's reports show that it was performed.
     package enum Order: Hashable, Sendable {
         /// Run the slot with this version of its spec, replacing any other version.
         case start(Slot, epoch: UInt64, version: UInt64)
@@ -112,7 +112,7 @@ package struct HostPlacer: Sendable {
     var appliedHere: Set<WorkloadName> = []
     /// When each local slot was found to be running on another host too.
     var duplicatedSince: [Slot: MonotonicTime] = [:]
-    /// When each assigned slot was first seen without a launch.
+    /// When each assigned instance slot was first seen without a running instance.
     var unstartedSince: [Slot: MonotonicTime] = [:]
     /// When each local slot became due for a disruptive restart or move.
     var disruptionPendingSince: [Slot: MonotonicTime] = [:]
@@ -132,7 +132,7 @@ package struct HostPlacer: Sendable {
     package internal(set) var held: Set<Slot> = []
     /// Slots that replace a lost instance and have yet to start.
     var replacements: Set<Slot> = []
-    /// The facts at the last decision.
+    /// The local host's state as of the last call to `decide`.
     var facts = Facts()
     /// The slot being handed over for rebalancing or because of resource pressure.
     var handover: (slot: Slot, since: MonotonicTime)?
@@ -163,23 +163,23 @@ package struct HostPlacer: Sendable {
         if isNew { appliedHere.insert(spec.workload) }
     }
 
-    /// Leaves a workload to another placer without stopping its instances.
+    /// Hands a workload over to another placer without stopping its instances.
     package mutating func release(_ name: WorkloadName) {
         knowledge.release(name)
         hostStatus.assignments = hostStatus.assignments.filter { $0.key.workload != name }
     }
 
-    /// Whether this host has the slot, or may yet get it.
+    /// Returns whether the instance slot is assigned to this host, or is still unassigned.
     package func mayGet(_ slot: Slot) -> Bool {
         hostStatus.assignments[slot] != nil || openSlots[slot.workload]?.contains(slot) == true
     }
 
-    /// Handles a heartbeat. Any `beat` that differs from the previous one counts.
+    /// Handles a heartbeat. Any `beat` that differs from the previous one counts as new.
     ///
     /// - Parameters:
-    ///   - run: `begun` of the status that the heartbeat applies to; nil from earlier releases.
+    ///   - run: the start time (`begun`) in the status that the heartbeat belongs to; nil from earlier releases.
     ///   - usages: the resource usage of the sender's autoscaled instances.
-    ///   - requests: nil from earlier releases.
+    ///   - requests: the sender's requests for heartbeats; nil from earlier releases.
     /// - Returns: whether the host was considered dead or had sent no heartbeat before.
     @discardableResult
     package mutating func hear(
@@ -208,9 +208,9 @@ package struct HostPlacer: Sendable {
     /// Advances this host's start time past `time`, because other hosts ignore its runs up to that time.
     package mutating func begin(after time: UInt64) { hostStatus.begun = max(hostStatus.begun, time + 1) }
 
-    /// Returns the start time of a host's known run, if that makes this host ignore the statuses of `run`.
+    /// Returns the known start time of `host` if it is later than `run`, in which case this host ignores the statuses of `run`.
     ///
-    /// The other host's clock was set back, and it has lost the status from which it would have learned that.
+    /// That happens if the other host's clock was set back, and it has lost the status that would have revealed this.
     package func laterRun(of host: String, than run: UInt64) -> UInt64? {
         knowledge.hosts[host].flatMap { $0.hostStatus.begun > run ? $0.hostStatus.begun : nil }
     }
@@ -230,7 +230,7 @@ package struct HostPlacer: Sendable {
         if other.begun != hostStatus.begun {
             previousEpochs.merge(other.assignments.mapValues(\.epoch)) { max($0, $1) }
         }
-        // This host's own status, from before its clock was set back.
+        // If this host's own status from before its clock was set back is newer, advance the start time past it.
         if other.isLater(than: hostStatus), other.begun >= hostStatus.begun {
             hostStatus.begun = other.begun + 1
         }
@@ -259,7 +259,7 @@ package struct HostPlacer: Sendable {
         }
     }
 
-    /// Whether each host watches only some of the others.
+    /// Whether the domain is so large that each host monitors only some of the others.
     package var isLargeDomain: Bool { knowledge.hosts.count > Limits.watchedHosts }
 
     /// This host, and the hosts that were alive at the last decision.
@@ -353,9 +353,9 @@ package struct HostPlacer: Sendable {
 }
 
 extension Limits {
-    /// The time that sessions and statuses take to return after a boot or a sleep.
+    /// The time allowed for sessions and host statuses to be reestablished after a boot or a suspend.
     static let catchUpDuration = MonotonicTime.Duration.seconds(5)
-    /// After a gap this long, a placer assumes that it was asleep itself, not that the others were silent.
+    /// The gap after which the scheduler assumes that this host was suspended, rather than that the others were silent.
     package static let placerSleepDuration = MonotonicTime.Duration.milliseconds(1_750)
     /// How long a host has to accept a reservation before it is skipped. The next host gets twice as long.
     package static let reservationTimeout = MonotonicTime.Duration.seconds(2)
@@ -363,7 +363,7 @@ extension Limits {
     package static let reservationLingerDuration = MonotonicTime.Duration.seconds(1)
     /// How long a duplicate instance keeps running after the winning instance is ready.
     package static let duplicateGracePeriod = MonotonicTime.Duration.seconds(1)
-    /// An assignment without a launch after this time is given up.
+    /// How long an assigned instance may remain unstarted before this host gives it up.
     package static let unstartedDuration = MonotonicTime.Duration.seconds(10)
     /// How long a workload that failed here isn't retried here, if other hosts can run it.
     package static let failureBackoffDuration = MonotonicTime.Duration.seconds(300)

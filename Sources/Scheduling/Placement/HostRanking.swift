@@ -1,17 +1,17 @@
-// The ranking of hosts for a slot, by rendezvous hashing, so that hosts that know the same hosts agree on it.
+// Ranks hosts for an instance slot by rendezvous hashing, so that all hosts with the same membership agree on the order.
 
 import Identity
 import Primitives
 import Workloads
 
 enum HostRanking {
-    /// The same number everywhere for this host and slot; the lowest comes first.
+    /// Returns the host's rank for the slot, which is the same on every host. The lowest rank comes first.
     static func rank(_ host: String, for slot: Slot) -> UInt64 {
         let workload = hash(slot.workload.name, hash(slot.workload.namespace, 0xCBF2_9CE4_8422_2325))
         return hash(host, workload &+ UInt64(slot.number))
     }
 
-    /// FNV-1a, and MurmurHash3's last step, without which similar names stay neighbours.
+    /// Computes FNV-1a followed by MurmurHash3's finalizer, without which similar names would have similar hashes.
     private static func hash(_ text: String, _ seed: UInt64) -> UInt64 {
         var hash = seed
         for byte in text.utf8 { hash = (hash ^ UInt64(byte)) &* 0x100_0000_01B3 }

@@ -1,5 +1,5 @@
-// The details of a host status, for display and for `mesh`, which locates data by them. Other hosts go by the host's pressure,
-// its keys and its copies: none begins with an empty volume while a copy of it exists.
+// The details of a host status, for display and for `mesh`, which uses them to locate data. Other hosts use the host's resource
+// pressure, its keys and its volume copies: no host starts with an empty volume while a copy of it exists.
 
 import Identity
 import Primitives
@@ -7,48 +7,52 @@ import Workloads
 
 extension HostStatus {
     package struct Details: Hashable, Sendable {
-        /// When each named volume was last in use here, in seconds since 1970; of one in use, when that began.
+        /// When each named volume was last in use on the host, in seconds since 1970. For a volume in use, when that use began.
         package var volumeTimes: [String: UInt64] = [:]
-        /// Names that an operator's key of this host may place, as `IdentityPattern` writes them.
+        /// The workload names that an operator key on the host may deploy, as `IdentityPattern` strings.
         package var operates: [String] = []
-        /// Workloads that the host keeps for itself alone.
+        /// The workloads that the host manages locally, outside the domain's scheduling.
         package var own: Set<WorkloadName> = []
-        /// Workloads whose images it has. Empty on hosts of earlier releases.
+        /// The workloads whose images the host has. Empty on hosts of earlier releases.
         package var imagesOf: Set<WorkloadName> = []
-        /// Workloads whose images for its processor it lacks, and could have from a registry alone.
+        /// The workloads whose images the host lacks for its CPU architecture, and could get only from a registry.
         package var needsRegistry: Set<WorkloadName> = []
-        /// The namespaces whose applied files it has.
+        /// The namespaces for which the host has the files that they were applied from.
         package var filesOf: Set<String> = []
         package var runs: [Slot: RunRecord] = [:]
-        /// The epochs of its volumes, and the copies that it keeps of other hosts' volumes.
+        /// The epochs of the host's volumes, and the copies that it stores of other hosts' volumes.
         package var volumeRecords: [VolumeRecord] = []
-        /// By `NAMESPACE/NAME`. Nil on hosts of earlier releases, which know neither lineages nor the roles of mounts.
+        /// The lineage (history) of each volume, by `NAMESPACE/NAME`. Nil on hosts of earlier releases, which support neither
+        /// lineages nor mount roles.
         package var lineages: [String: LineageRecord]?
-        /// Tells the machine from others that have had its name; 0 where unknown.
+        /// An ID that distinguishes the machine from others that have had the same host name, or 0 if unknown.
         package var machine: UInt64 = 0
-        /// Whether it can send and keep copies of volumes; hosts of earlier releases can't.
+        /// Whether the host can send and store copies of volumes. Hosts of earlier releases can't.
         package var copiesVolumes = false
-        /// In the order of their slots. Nil on hosts of earlier releases, which answer no queries of other hosts either.
+        /// The status of the host's instances, sorted by slot. Nil on hosts of earlier releases, which also don't answer other
+        /// hosts' queries.
         package var instances: [InstanceStatus]?
-        /// The host's part in the lease of each workload with `takeover`.
+        /// The host's role in the failover lease of each workload with `takeover`.
         package var leases: [WorkloadName: LeaseStatus] = [:]
         package var pressure: HostPressure?
-        /// The ports of its gateway. Nil on hosts of earlier releases, which have none and update no images.
+        /// The ports that the host's gateway publishes. Nil on hosts of earlier releases, which have no gateway and don't update
+        /// images.
         package var ports: [GatewayPort]?
-        /// The workloads whose own files look like data, while the host shuts down and just after its boot. Other hosts leave
-        /// them to this one for `Limits.rebootDuration`.
+        /// The workloads whose own files appear to hold data, listed while the host shuts down and just after it boots. Other
+        /// hosts don't take them over for `Limits.rebootDuration`.
         package var returning: Set<WorkloadName> = []
-        /// Tells which behaviour other hosts may rely on; 0 up to release 0.3.0.
+        /// The host's feature level, which tells other hosts what behaviour they may rely on. 0 up to release 0.3.0.
         package var generation: UInt64 = 0
 
-        /// Such a host counts majorities among the invited hosts, reports whether a program reads its input, and knows the
-        /// groups of projects.
+        /// The feature level from which a host counts majorities among the invited hosts, reports whether a program reads its
+        /// input, and supports the groups of projects.
         package static let projectsGeneration: UInt64 = 1
-        /// Such a host also runs workloads with HTTP ports.
+        /// The feature level from which a host runs workloads with HTTP ports.
         package static let httpGeneration: UInt64 = 2
-        /// The host lists and ends one-off runs.
+        /// The feature level from which a host can list and stop one-off runs.
         package static let runsGeneration: UInt64 = 3
-        /// The host's sidecars mark forwarded outside clients, and read `WorkloadConfiguration.needsWideSyntax`.
+        /// The feature level from which a host's sidecars mark forwarded outside clients, and read
+        /// `WorkloadConfiguration.needsWideSyntax`.
         package static let originsGeneration: UInt64 = 4
         package static let currentGeneration: UInt64 = originsGeneration
 
@@ -61,12 +65,12 @@ extension HostStatus {
             }
         }
 
-        /// The host's copies that hold any of these volumes.
+        /// Returns the host's volume copies that contain any of these volumes.
         package func copies(of volumes: [String]) -> [VolumeRecord] {
             volumeRecords.filter { $0.isCopy && $0.volumes.contains(where: volumes.contains) }
         }
 
-        /// Of a volume that lies here; nil where no order has given it one.
+        /// Returns the record of a volume stored on the host, or nil if no deployment order has created one.
         package func record(of volume: String) -> VolumeRecord? {
             volumeRecords.first { !$0.isCopy && $0.volumes == [volume] }
         }
@@ -90,7 +94,7 @@ extension HostStatus {
             static let ports: UInt64 = 142
         }
 
-        /// Passed over by hosts that don't know them.
+        /// The CBOR keys of the details. Hosts that don't know a key ignore it.
         static let keys: Set<UInt64> = [
             Key.volumeTimes, Key.operates, Key.own, Key.volumeRecords, Key.pressure, Key.ports, Key.leases,
             Key.instances, Key.lineages, Key.machine, Key.imagesOf, Key.needsRegistry, Key.filesOf, Key.runs,
@@ -166,7 +170,7 @@ extension HostStatus {
 }
 
 extension HostStatus {
-    /// Whether the host has an instance of the workload that hasn't ended.
+    /// Returns whether the host has an instance of the workload that hasn't finished.
     package func runs(_ name: WorkloadName) -> Bool {
         assignments.contains { $0.key.workload == name && !$0.value.isOver }
     }

@@ -8,9 +8,9 @@ import Workloads
 package struct HostStatus: Hashable, Sendable {
     package enum Duty: String, Sendable {
         case open
-        /// The host keeps its instances, and takes no new ones.
+        /// The host keeps its instances, but accepts no new ones.
         case cordoned
-        /// The host hands its instances over.
+        /// The host hands its instances over to other hosts.
         case drained
     }
 
@@ -19,22 +19,22 @@ package struct HostStatus: Hashable, Sendable {
         package enum Standing: UInt64, Sendable {
             case starting = 0
             case ready = 1
-            /// The instance has run to its end, and is not to be run again.
+            /// The instance has run to completion, and must not be run again.
             case completed = 2
-            /// The instance was told to end, and still runs.
+            /// The instance was told to stop, but is still running.
             case ending = 3
-            /// The instance runs until another host has it ready by a newer spec.
+            /// The instance keeps running until its replacement is ready on another host.
             case leaving = 4
         }
 
-        /// Rises with each host that takes the slot over.
+        /// A number that increases each time another host takes over the instance slot.
         package var epoch: UInt64
-        /// The version of the spec that the instance runs by.
+        /// The version of the spec that the instance runs.
         package var version: UInt64
         package var standing: Standing
-        /// The instance is ready, and hasn't run for long enough to show that its version works.
+        /// Whether the instance is ready, but hasn't run long enough to prove that its version works.
         package var isOnTrial = false
-        /// Nil for the default flags of the standing.
+        /// The instance's explicit flags, or nil if it has the default flags for its `standing`.
         var statedSigns: InstanceFlags?
         package var signs: InstanceFlags { statedSigns ?? InstanceFlags(usualFor: standing) }
 
@@ -44,32 +44,32 @@ package struct HostStatus: Hashable, Sendable {
             self.standing = standing
         }
 
-        /// Whether the instance has had its one run, well or not. No other host repeats it.
+        /// Whether the instance has finished its single run, successfully or not. No other host repeats the run.
         package var isOver: Bool { standing == .completed || signs.contains(.failed) }
-        /// Whether the instance is ready, or has done its work.
+        /// Whether the instance is ready or has completed.
         var isServing: Bool { standing != .starting && standing != .ending }
-        /// Whether its version works there.
+        /// Whether the instance has proved that its version works.
         var isProved: Bool { isServing && !isOnTrial }
     }
 
-    /// A request to a host to take a slot.
+    /// A request that a host run an instance.
     package struct Reservation: Hashable, Sendable {
         package var host: String
-        /// The epoch that the assignment gets. An assignment with this epoch or a later one settles the reservation.
+        /// The epoch that the resulting assignment gets. An assignment with this or a later epoch fulfils the reservation.
         package var epoch: UInt64
     }
 
-    /// Why the host doesn't take a workload.
+    /// The reason why the host doesn't accept a workload.
     package struct Refusal: Hashable, Sendable {
         package enum Kind: UInt64, Sendable {
-            /// The host lacks something.
+            /// The host lacks something that the workload needs.
             case obstacle = 0
-            /// The workload failed on the host, which gave it up.
+            /// The workload failed on the host, which has given up its instance.
             case failed = 1
-            /// The workload is still on the host, and keeps ending.
+            /// The workload is still assigned to the host, and keeps exiting.
             case failing = 2
 
-            /// Hosts of earlier versions have nothing but the reason.
+            /// Infers the kind from the reason's text, because hosts of earlier releases send only that.
             init(earlier reason: String) {
                 self =
                     reason.hasPrefix("it failed here: ")
@@ -89,7 +89,7 @@ package struct HostStatus: Hashable, Sendable {
         }
     }
 
-    /// The desired instance count of an autoscaled workload, where this host decides it.
+    /// The desired instance count of an autoscaled workload for which this host is the coordinator.
     package struct Count: Hashable, Sendable {
         package var number: UInt64
         /// The explanation shown to users.
@@ -102,16 +102,17 @@ package struct HostStatus: Hashable, Sendable {
     }
 
     package var host: String
-    /// When the host started this status, by its wall clock, and how often it has changed since. The two order a host's statuses.
+    /// The wall clock time at which the host's runner started, and how often the status has changed since. Together they order a
+    /// host's statuses.
     package var begun: UInt64
     package var number: UInt64 = 0
     package var duty = Duty.open
     package var capacity = PlacementSettings.Reserve()
     package var labels: [String: String] = [:]
-    /// Named volumes that lie here, as `NAMESPACE/NAME`.
+    /// The named volumes stored on the host, as `NAMESPACE/NAME`.
     package var volumes: Set<String> = []
     package var assignments: [Slot: Assignment] = [:]
-    /// The host that this one asks to take each slot.
+    /// For each instance slot that this host is placing, the host that it has asked to run it.
     package var reservations: [Slot: Reservation] = [:]
     package var refusals: [WorkloadName: Refusal] = [:]
     package var counts: [WorkloadName: Count] = [:]
@@ -125,10 +126,10 @@ package struct HostStatus: Hashable, Sendable {
 
     func isLater(than other: HostStatus) -> Bool { (begun, number) > (other.begun, other.number) }
 
-    /// Whether the host's own properties meet a condition.
+    /// Returns whether the host's name or labels meet a placement condition.
     package func meets(_ condition: PlacementSettings.Condition) -> Bool {
         var value = condition.label == "host" ? host : labels[condition.label]
-        // `zone` and what Kubernetes calls it are one label under several names.
+        // Treat `zone` and Kubernetes' names for it as aliases of one label.
         if value == nil, Zone.labels.contains(condition.label) {
             value = Zone.labels.lazy.compactMap { labels[$0] }.first
         }
@@ -150,7 +151,7 @@ extension HostStatus {
         static let assignments: UInt64 = 9
         static let reservations: UInt64 = 10
         static let refusals: UInt64 = 11
-        /// Passed over by hosts that don't know it.
+        /// The keys from here on are optional, and are ignored by hosts that don't know them.
         static let counts: UInt64 = 64
         static let setbacks: UInt64 = 68
     }
@@ -206,7 +207,7 @@ extension HostStatus {
     private init(_ fields: CBORFields) throws(CBORError) {
         self.init(host: try fields.text(Key.host, "host"), begun: try fields.unsigned(Key.begun, "begun"))
         number = try fields.unsigned(Key.number, "number")
-        // A duty of a later version is one that takes no work.
+        // Treat an unknown scheduling status from a later release as cordoned, so that the host gets no new work.
         duty = Duty(rawValue: try fields.text(Key.duty, "duty")) ?? .cordoned
         let amounts = try CBORFields(array: fields[Key.capacity], of: "capacity")
         capacity.memory = try amounts.unsigned(0)
@@ -242,6 +243,6 @@ extension HostStatus {
 }
 
 extension PlacedList {
-    /// The last statuses of `formerHosts`, without those that this release can't read.
+    /// The decoded last statuses of `formerHosts`, omitting those that this release can't decode.
     package var formerStatuses: [HostStatus] { formerHosts.compactMap { try? HostStatus(canonical: $0) } }
 }

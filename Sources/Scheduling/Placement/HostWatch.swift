@@ -2,17 +2,18 @@
 //
 // Theory of operation
 //
-//   Up to five hosts all watch each other. More form a ring, by the hashes of their names, and each watches two on either side:
+//   Up to five hosts all monitor each other. More hosts form a ring, ordered by the hashes of their names, and each monitors two
+//   on either side:
 //
 //     a neighbour is overdue ──▶ the next heartbeat goes to all, and names it as missed ──▶ every host awaits it
 //                                            the missed host reads its name ──▶ it sends a heartbeat to all
 //
-//   A host marks a peer dead only after its own probe fails. A heartbeat names the hosts that its sender
-//   awaits, and those answer, whatever their own view of the ring. Now and then one further host is asked in turn, which makes up
-//   for lost reports. Hosts of earlier releases send to all, and get every heartbeat.
+//   A host marks a peer dead only after its own probe fails. A heartbeat names the hosts that its sender awaits, and those
+//   respond regardless of their own view of the ring. Periodically one further host is probed in rotation, which compensates for
+//   lost reports. Hosts of earlier releases send to all, and receive every heartbeat.
 //
-//   A host whose own heartbeats leave late, or are slow to come back from its replica, gives the others more time, and asks for more.
-//   After Dadgar, Phillips and Currey: Lifeguard (2018).
+//   A host whose own heartbeats are sent late, or are slow to come back from its local state replica, extends its timeouts and
+//   asks the others to do the same. This follows Dadgar, Phillips and Currey: Lifeguard (2018).
 
 import Identity
 import Primitives
@@ -20,9 +21,9 @@ import Workloads
 
 /// The part of a heartbeat that requests heartbeats from other hosts.
 package struct HeartbeatRequests: Hashable, Sendable {
-    /// The hosts that must respond; nil for all.
+    /// The hosts that must respond with a heartbeat, or nil for all hosts.
     package var asked: [String]?
-    /// The hosts that are overdue at the sender.
+    /// The hosts whose heartbeats are overdue at the sender.
     package var missed: [String] = []
     /// The timeout multiplier that the sender requests because it is running late.
     package var slowdown: UInt64 = 1
@@ -43,14 +44,14 @@ extension HeartbeatRequests {
 
 package struct Heartbeat: Sendable {
     package let number: UInt64
-    /// Nil for all hosts.
+    /// The hosts to send the heartbeat to, or nil for all hosts.
     package let recipients: [String]?
     package let requests: HeartbeatRequests
 }
 
 struct HostWatch: Sendable {
     var number: UInt64
-    /// Nil before the first heartbeat.
+    /// When the next heartbeat is due, or nil before the first one.
     var dueAt: MonotonicTime?
     var sentAt = MonotonicTime(nanoseconds: 0)
     /// The number of pending broadcasts, and the earliest time for the next.
@@ -60,14 +61,14 @@ struct HostWatch: Sendable {
     var owed: [String: Int] = [:]
     /// Overdue hosts that this host or another has already reported to all.
     var reported: Set<String> = []
-    /// The first heartbeat that hasn't come back yet.
+    /// This host's oldest heartbeat that hasn't yet come back from its local state replica.
     var unreturned: (number: UInt64, sentAt: MonotonicTime)?
     var wasLate = false
     var punctualBeats = 0
 }
 
 extension HostPlacer {
-    /// When `beat` is due.
+    /// The time at which `beat` must be called next.
     package var beatsAt: MonotonicTime {
         let overdueAt: MonotonicTime? = knowledge.reportable.filter { !watch.reported.contains($0) }
             .compactMap(knowledge.overdueTime).min()
@@ -88,7 +89,7 @@ extension HostPlacer {
         watch.dueAt = watch.dueAt.map { min($0, max(now, earliestBeat)) }
     }
 
-    /// This host's next heartbeat; nil if none is due.
+    /// Returns this host's next heartbeat, or nil if none is due.
     package mutating func beat(at now: MonotonicTime) -> Heartbeat? {
         guard beatsAt <= now else { return nil }
         updateSlowdown(at: now)
@@ -114,13 +115,13 @@ extension HostPlacer {
             watch.broadcastsAt = now + Limits.heartbeatInterval / 2 * knowledge.slowdown
             return Heartbeat(number: watch.number, recipients: nil, requests: requests)
         }
-        // A clone has this host's own name.
+        // Include this host's own name among the recipients, so that a clone of this host receives the heartbeat.
         let recipients: Set<String> = asked.union(owed + deciders + [hostStatus.host]).union(
             knowledge.earlier)
         return Heartbeat(number: watch.number, recipients: recipients.sorted(), requests: requests)
     }
 
-    /// The hosts that decide the numbers of this host's autoscaled instances, and so need their usages.
+    /// The hosts that decide the instance counts of this host's autoscaled workloads, and so need their resource usage.
     private var deciders: [String] {
         Set(usages.keys.map { Slot($0.workload) }).compactMap { slot in
             knowledge.living.min { HostRanking.rank($0, for: slot) < HostRanking.rank($1, for: slot) }
@@ -132,7 +133,7 @@ extension HostPlacer {
         let own: String = hostStatus.host
         watch.reported.remove(host)
         knowledge.hosts[host]?.slowdown = min(requests.slowdown, Limits.statedSlowdownMaximum)
-        // Two answers, so that a request that comes just after a heartbeat leaves no gap.
+        // Respond with two heartbeats, so that a request that arrives just after a heartbeat leaves no gap.
         if requests.asked?.contains(own) != false,
             watch.owed.count < knowledge.hosts.count + Limits.askedHostsMaximum
         {
@@ -149,14 +150,14 @@ extension HostPlacer {
         }
     }
 
-    /// Hosts align their heartbeats, so that each wakes once for all of them.
+    /// Sends an almost due heartbeat early, so that hosts align their heartbeats and each wakes once for all of them.
     mutating func align(at now: MonotonicTime) {
         if let due = watch.dueAt, now < due, due <= now + Limits.heartbeatSlack { watch.dueAt = now }
     }
 
-    // MARK: This host's own lateness
+    // MARK: Compensating for this host's own delays
 
-    /// Measures the round trip of this host's heartbeat through its replica.
+    /// Measures the round trip of this host's own heartbeat through its local state replica.
     mutating func handleOwnHeartbeat(beat: UInt64, at now: MonotonicTime) {
         guard let first = watch.unreturned, (first.number...watch.number).contains(beat) else { return }
         if now - first.sentAt >= Limits.latenessMinimum { watch.wasLate = true }
@@ -188,11 +189,12 @@ extension Limits {
     package static let heartbeatInterval = MonotonicTime.Duration.seconds(1)
     /// How early a heartbeat may be sent, and the minimum interval between two.
     static let heartbeatSlack = MonotonicTime.Duration.milliseconds(250)
-    /// A heartbeat that awaits more hosts than this, and most of the domain, asks all instead of naming them.
+    /// If a heartbeat requests replies from more hosts than this, and from most of the domain, it addresses all hosts instead of
+    /// naming them.
     static let askedHostsMaximum = 16
-    /// A host counts itself as late when its own heartbeat takes this long to be sent or to return.
+    /// The delay in sending or receiving back its own heartbeat from which a host considers itself late.
     static let latenessMinimum = MonotonicTime.Duration.milliseconds(500)
-    /// Each late heartbeat adds 1 to the timeout multiplier. After enough punctual ones, each subtracts 1.
+    /// The maximum timeout multiplier. Each late heartbeat adds 1 to it; after `punctualBeatsMinimum` punctual ones, each subtracts 1.
     static let slowdownMaximum: UInt64 = 8
     static let punctualBeatsMinimum = 5
     /// The largest multiplier that a peer may request, which bounds the time to detect its failure.

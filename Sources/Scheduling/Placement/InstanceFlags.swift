@@ -1,4 +1,4 @@
-// The details of an instance's state, by which needs are met and `mesh apply` knows how far it has come.
+// Flags that describe an instance's state. They decide whether dependencies are met, and show `mesh apply` the rollout's progress.
 
 import Primitives
 import Workloads
@@ -8,26 +8,26 @@ package struct InstanceFlags: OptionSet, Hashable, Sendable {
 
     package init(rawValue: UInt64) { self.rawValue = rawValue }
 
-    /// The instance's program runs, or has run to its end.
+    /// The instance's program is running, or has run to completion.
     package static let started = InstanceFlags(rawValue: 1)
     /// The instance passes its health check, or has none and is ready.
     package static let healthy = InstanceFlags(rawValue: 2)
     /// The instance's last run ended with exit code 0.
     package static let succeeded = InstanceFlags(rawValue: 4)
-    /// The instance follows its spec, and didn't end at once.
+    /// The instance runs its current spec, and didn't exit immediately.
     package static let settled = InstanceFlags(rawValue: 8)
-    /// The instance has ended unexpectedly.
+    /// The instance has exited unexpectedly.
     package static let ended = InstanceFlags(rawValue: 16)
     package static let unhealthy = InstanceFlags(rawValue: 32)
     /// The instance's program has failed, and its spec allows no further start.
     package static let failed = InstanceFlags(rawValue: 64)
-    /// The instance runs, and its run is never begun twice. So it isn't handed over.
+    /// The instance is in a run that must never be started twice, so it isn't handed over to another host.
     package static let once = InstanceFlags(rawValue: 128)
 
     package static let ready: InstanceFlags = [.started, .healthy, .settled]
     package static let completed: InstanceFlags = [.started, .succeeded, .settled]
 
-    /// The default flags, which hosts leave out of their status; hosts of earlier releases state none.
+    /// Creates the default flags for a status. Hosts omit default flags from their reports, and hosts of earlier releases report none.
     init(usualFor standing: HostStatus.Assignment.Standing) {
         switch standing {
         case .ready, .leaving: self = .ready

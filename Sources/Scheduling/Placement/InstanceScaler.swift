@@ -1,13 +1,13 @@
-// Decides a workload's instance count from its instances' usage. Pure.
+// Decides a workload's instance count from its instances' resource usage. Performs no I/O.
 //
 // Theory of operation
 //
 //   Every 15 s the instance count is multiplied by the ratio of average usage to target usage. Within a tenth of the target
 //   nothing changes. Scaling down uses the highest result of the last minutes, and scaling up the lowest, so that a short lull
-//   ends nothing. That is Kubernetes' rule.
+//   stops no instance. This is Kubernetes' rule.
 //
-//   An instance that has just started has no figure yet. It is taken for idle where more seem to be needed, and for busy where
-//   fewer do: a missing figure never makes a change larger.
+//   An instance that has just started has no measurement yet. It counts as idle when scaling up, and as busy when scaling down,
+//   so a missing measurement never makes a change larger.
 
 import Primitives
 import Workloads
@@ -15,9 +15,9 @@ import Workloads
 package struct InstanceScaler: Sendable {
     /// The resource usage of one instance.
     package struct Usage: Hashable, Sendable {
-        /// In thousandths of a processor.
+        /// The CPU usage, in thousandths of a processor.
         package var processors: UInt64
-        /// In bytes.
+        /// The memory usage, in bytes.
         package var memory: UInt64
 
         package init(processors: UInt64, memory: UInt64) {
@@ -29,18 +29,19 @@ package struct InstanceScaler: Sendable {
     package private(set) var count: UInt64
     /// The reason for the count, shown to users.
     package private(set) var reason = "no usage data yet"
-    /// When it decides next.
+    /// The time of the next scaling decision.
     package private(set) var next: MonotonicTime
     private var found: [(time: MonotonicTime, count: UInt64)]
 
-    /// - Parameter count: how many there are.
+    /// Creates a scaler for a workload that currently has `count` instances.
     package init(_ count: UInt64, at now: MonotonicTime) {
         self.count = count
         next = now + Limits.scalingDuration
         found = [(now, count)]
     }
 
-    /// - Parameter usages: one for each instance that there is to be; nil where it has no figure.
+    /// Updates the instance count, if a decision is due. `usages` has an element for each desired instance, which is nil if it
+    /// has no measurement.
     package mutating func decide(
         _ usages: [Usage?], _ range: InstanceRange, _ reserve: PlacementSettings.Reserve,
         at now: MonotonicTime
@@ -52,7 +53,7 @@ package struct InstanceScaler: Sendable {
                 "CPU", range.processor, reserve.processors, usages.map { $0?.processors }),
             Measure("memory", range.memory, reserve.memory, usages.map { $0?.memory }),
         ].compactMap { $0 }
-        // The resource that needs the most instances.
+        // Scale by the resource that needs the most instances.
         guard let most = measures.max(by: { $0.wanted < $1.wanted }) else {
             // No instance can be measured, so keep the count.
             count = range.clamped(count)
@@ -72,7 +73,7 @@ package struct InstanceScaler: Sendable {
         let before = range.clamped(count)
         count = before
         if wanted > before, let duration = range.upAfter {
-            // A step at most doubles the count or adds four, since a larger one would show nothing more.
+            // A step at most doubles the count or adds four, because a larger step would reveal nothing more about the demand.
             count = min(max(before, recent(duration).min() ?? before), max(before * 2, before + 4))
         } else if wanted < before, let duration = range.downAfter {
             count = min(before, recent(duration).max() ?? before)
@@ -86,7 +87,7 @@ private struct Measure {
     let wanted: UInt64
     let reason: String
 
-    /// Nil if the resource has no target, or no instance has a figure.
+    /// Computes the instance count that this resource needs. Returns nil if it has no target, or no instance has a measurement.
     init?(_ name: String, _ aim: InstanceRange.Amount?, _ reserve: UInt64, _ usages: [UInt64?]) {
         let aimed: UInt64
         switch aim {
@@ -101,7 +102,7 @@ private struct Measure {
         let unknown = UInt64(usages.count - known.count)
         func ratio(_ used: UInt64, _ count: UInt64) -> Double { Double(used) / Double(aimed * count) }
         let first = ratio(used, UInt64(known.count))
-        // Busy means that it uses what it reserves, or what it is to use where that is more.
+        // When scaling down, assume that each unmeasured instance uses its reservation or the target, whichever is larger.
         let rest = first < 1 ? max(aimed, reserve) * unknown : 0
         let second = ratio(used + rest, count)
         let isSure = (first > 1) == (second > 1) && abs(second - 1) > InstanceScaler.tolerance
@@ -119,7 +120,7 @@ private struct Measure {
 }
 
 extension InstanceScaler {
-    /// A tenth, plus a margin for rounding in `Double`.
+    /// The relative deviation from the target that is ignored: a tenth, plus a margin for rounding in `Double`.
     fileprivate static let tolerance = 0.1 + 1e-9
 }
 

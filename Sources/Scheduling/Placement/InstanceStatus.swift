@@ -1,5 +1,5 @@
-// An instance as its host shows it to `mesh ps` on the others. It has points in time, not durations, so it changes only when the
-// instance does. A program's output is no part of it: that is for holders of an operator's key.
+// An instance's status as its host reports it for `mesh ps` on other hosts. It holds timestamps rather than durations, so it
+// changes only when the instance does. It excludes the program's output, which only holders of an operator key may see.
 
 import Identity
 import Orders
@@ -7,12 +7,13 @@ import Primitives
 import Workloads
 
 package struct InstanceStatus: Hashable, Sendable {
-    /// The instance without its process, file and duration.
+    /// The instance's details, with the process ID, source file and duration cleared.
     private var row: ManagedWorkload
-    /// When its state began; of one that waits, its next start. By its host's clock.
+    /// When the current state began or, for a waiting instance, when it starts next, by its host's clock.
     private var time: WallTime
 
-    /// - Parameter former: keeps its time where the state is the same, since two clocks never agree to the millisecond.
+    /// - Parameter former: the previous status, whose time is reused if the state is unchanged, because the wall and monotonic
+    ///   clocks never agree to the millisecond.
     package init(_ kept: ManagedWorkload, at now: WallTime, after former: InstanceStatus?) {
         row = ManagedWorkload(
             workload: kept.workload, source: "", state: kept.state, process: 0, duration: .seconds(0),
@@ -55,7 +56,7 @@ package struct InstanceStatus: Hashable, Sendable {
             ] + (row.exitCode.map { [.unsigned(UInt64(clamping: $0))] } ?? []))
     }
 
-    /// Nil for an entry that can't be read, such as one with a state of a later version.
+    /// Decodes a status. Returns nil if it is unreadable, for example because its state is from a later release.
     init?(_ item: CBOR) {
         do throws(CBORError) {
             let fields = try CBORFields(array: item)

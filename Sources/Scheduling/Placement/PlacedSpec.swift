@@ -7,17 +7,17 @@ import Workloads
 
 package struct PlacedSpec: Hashable, Sendable {
     package var workload: WorkloadName
-    /// Changes whenever the spec's content does.
+    /// The spec's version, which changes whenever its content does.
     package var version: UInt64
     package var placement: PlacementSettings
-    /// Named volumes that it has, as `NAMESPACE/NAME`.
+    /// The workload's named volumes, as `NAMESPACE/NAME`.
     package var volumes: Set<String> = []
     package var needs: [Need] = []
     /// The current desired count of an autoscaled workload.
     var scaled: UInt64?
-    /// Whether the workload was removed. A spec that is merely absent ends nothing.
+    /// Whether the workload was explicitly removed. A spec that is merely missing stops no instance.
     package var isRemoved = false
-    /// Whether it runs on a host that is cordoned or drained, too: mesh's own services of one host do.
+    /// Whether the workload also runs on a cordoned or drained host, as mesh's own per-host services do.
     package var ignoresDuty = false
 
     package init(workload: WorkloadName, version: UInt64, placement: PlacementSettings = PlacementSettings())
@@ -39,25 +39,26 @@ package struct PlacedSpec: Hashable, Sendable {
         return UInt32(clamping: min(wanted, Limits.instancesMaximum))
     }
 
-    /// Whether a new instance may be ready before the old one ends.
+    /// Whether the workload has a single instance whose replacement may become ready before it stops.
     var mayOverlap: Bool { count == 1 && mayMove }
 
     var mayMove: Bool { !placement.endsFirst && placement.home.isEmpty && volumes.isEmpty }
 
-    /// Whether the host is its home, and has its volumes or has had them. No other host can run it then, so that one does whatever
-    /// its duty is.
+    /// Returns whether `host` is the workload's home host and has, or had, its volumes. No other host can run the workload then,
+    /// so this one does even if it is cordoned or drained.
     func hasData(on host: HostStatus) -> Bool {
         placement.home == host.host
             && volumes.contains { host.volumes.contains($0) || host.details.lineages?[$0] != nil }
     }
 
-    /// Whether the host is its home, and examines its volumes before each start. Hosts of earlier releases don't.
+    /// Returns whether `host` is the workload's home host and checks its volumes before each start, which hosts of earlier
+    /// releases don't.
     func isGated(on host: HostStatus) -> Bool { placement.home == host.host && host.details.lineages != nil }
 
     /// Whether the workload is autoscaled.
     var isScaled: Bool { !isRemoved && placement.range != nil && placement.count != .number(0) }
 
-    /// Whether any instance is to run.
+    /// Whether any instance should run.
     var isWanted: Bool { count > 0 || isForEachHost }
 
     var isForEachHost: Bool { !isRemoved && placement.count == .eachHost }

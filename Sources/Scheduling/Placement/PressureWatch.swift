@@ -1,11 +1,11 @@
-// Whether a host's disk is filling up or its memory is under pressure, from readings over time. Pure.
+// Detects from periodic readings whether a host's disk is filling up or its memory is under pressure. Performs no I/O.
 //
 // Theory of operation
 //
-//   calm ── readings are bad for a while ──► acute ── a good reading ──► remembered ── rest is over ──► calm
+//   calm ── readings are bad for a while ──► acute ── a good reading ──► cooling down ── cooldown is over ──► calm
 //
-//   Work leaves a host while its pressure is acute, and avoids it while that is remembered. The rest doubles each time the
-//   pressure returns, so a program that brings the pressure along moves more and more rarely.
+//   Instances leave a host while its pressure is acute, and avoid it during the cooldown. The cooldown doubles each time the
+//   pressure returns, so a program that causes pressure wherever it runs moves less and less often.
 
 import Primitives
 
@@ -13,7 +13,7 @@ package struct HostPressure: Hashable, Sendable {
     package enum Cause: UInt64, Sendable { case disk, memory }
 
     package var cause: Cause
-    /// False once the pressure has passed, and is only remembered.
+    /// Whether the pressure is current. False during the cooldown after it has passed.
     package var isAcute: Bool
 
     package init(_ cause: Cause, isAcute: Bool) {
@@ -23,7 +23,7 @@ package struct HostPressure: Hashable, Sendable {
 
     var item: CBOR { .array([.unsigned(cause.rawValue), .bool(isAcute)]) }
 
-    /// Nil for one that this release can't read.
+    /// Decodes a pressure report. Returns nil if this release can't read it.
     init?(_ item: CBOR) {
         guard let fields = try? CBORFields(array: item, atLeast: 2) else { return nil }
         try? self.init(fields.choice(0), isAcute: fields.isTrue(1))
@@ -31,18 +31,19 @@ package struct HostPressure: Hashable, Sendable {
 }
 
 package struct PressureWatch: Sendable {
-    /// Amounts are in bytes; a total of 0 is one that can't be read.
+    /// A measurement of disk and memory, in bytes. A total of 0 means that it couldn't be read.
     package struct Reading: Hashable, Sendable {
         package var diskFree: UInt64 = 0
         package var diskTotal: UInt64 = 0
         package var memoryAvailable: UInt64 = 0
         package var memoryTotal: UInt64 = 0
-        /// The percentage of the last 10 s in which some program waited for memory; nil where the kernel has no PSI.
+        /// The percentage of the last 10 s in which some program waited for memory, or nil if the kernel has no pressure stall
+        /// information (PSI).
         package var memoryStall: Double?
 
         package init() {}
 
-        /// Takes the texts of /proc/meminfo and /proc/pressure/memory.
+        /// Parses the contents of /proc/meminfo and /proc/pressure/memory.
         package mutating func read(memory: String, stalls: String) {
             func word(after name: String, in text: String) -> Substring? {
                 let words = text.split(whereSeparator: \.isWhitespace)
@@ -58,12 +59,12 @@ package struct PressureWatch: Sendable {
             memoryStall = word(after: "some", in: stalls)?.split(separator: "=").last.flatMap { Double($0) }
         }
 
-        /// The disk is nearly full with less room than this.
+        /// The amount of free space below which the disk counts as nearly full.
         package var diskReserve: UInt64 { min(diskTotal / 20, 5 << 30) }
 
         var cause: HostPressure.Cause? {
             if diskFree < diskReserve { return .disk }
-            // A program that stalls at a limit of its own leaves the host's memory free.
+            // Require low available memory too, because a program that stalls at its own limit leaves the host's memory free.
             let isShort =
                 memoryStall.map { $0 >= 10 && memoryAvailable < memoryTotal / 10 }
                 ?? (memoryAvailable < memoryTotal / 25)
@@ -73,13 +74,13 @@ package struct PressureWatch: Sendable {
 
     package private(set) var pressure: HostPressure?
     private var badSince: MonotonicTime?
-    /// The last reading at which the pressure was acute.
+    /// The time of the last reading at which the pressure was acute.
     private var acuteAt: MonotonicTime?
     private var rest = Limits.pressureRestDuration
 
     package init() {}
 
-    /// Whether the last reading was bad.
+    /// Whether the last reading showed low disk space or memory.
     package var isRising: Bool { badSince != nil }
 
     package mutating func note(_ reading: Reading, at now: MonotonicTime) {
@@ -104,12 +105,12 @@ package struct PressureWatch: Sendable {
 }
 
 extension Limits {
-    /// Readings have to be bad for so long, before they count.
+    /// How long readings must stay bad before the pressure counts as acute.
     static let diskPressureDuration = MonotonicTime.Duration.seconds(10)
     static let memoryPressureDuration = MonotonicTime.Duration.seconds(30)
-    /// How long a host is avoided afterwards, the first time and at most.
+    /// How long placement avoids a host after its pressure has passed: the initial and the maximum cooldown.
     static let pressureRestDuration = MonotonicTime.Duration.seconds(300)
     static let pressureRestMaximum = MonotonicTime.Duration.seconds(86_400)
-    /// Pressure that returns within this time after a rest doubles the next one.
+    /// If pressure returns within this time after a cooldown, the next cooldown is doubled.
     static let pressureRelapseDuration = MonotonicTime.Duration.seconds(3_600)
 }

@@ -1,5 +1,5 @@
-// An order that no longer holds, or not everywhere, though no operator has taken it back. The host that knows why says so in its status, until the
-// workload's next change.
+// A report that a deployment order is no longer in effect, at least on some hosts, although no operator has withdrawn it. The
+// host that knows the cause includes it in its status until the workload's next change.
 
 import Identity
 import Primitives
@@ -7,22 +7,22 @@ import Workloads
 
 package struct Setback: Hashable, Sendable {
     package enum Cause: Hashable, Sendable {
-        /// An instance on this host has ended as the text describes, and the former version is back.
+        /// An instance on this host has exited as the text describes, so the workload was rolled back to its previous version.
         case ended(String)
-        /// Like `ended`, for an unhealthy instance, with the last output of its check.
+        /// An instance was unhealthy, so the workload was rolled back. The text is the last output of its health check.
         case unhealthy(String)
-        /// The order was typed on this host while another host changed the workload, too.
+        /// The order was issued on this host while another host also changed the workload.
         case overridden(by: String)
-        /// The order still holds, but this host couldn't look for a newer image.
+        /// The order is still in effect, but this host couldn't check for a newer image.
         case notUpdated(String)
-        /// The host that signed the order has been removed. Only the hosts that had it by then follow it.
+        /// The host that signed the order has been removed. Only the hosts that had the order by then follow it.
         case orphaned
-        /// The order was orphaned, and the order that the other hosts had is back.
+        /// The host that signed the order was removed, and the order that the other hosts had is in effect again.
         case undone
     }
 
     package var workload: WorkloadName
-    /// The version of the order that no longer holds.
+    /// The spec version of the affected order.
     package var version: UInt64
     package var cause: Cause
 
@@ -32,7 +32,7 @@ package struct Setback: Hashable, Sendable {
         self.cause = cause
     }
 
-    /// Whether another order holds in its place.
+    /// Whether another order has replaced the affected one.
     package var hasReplaced: Bool {
         switch cause {
         case .notUpdated, .orphaned: false
@@ -55,7 +55,7 @@ extension Setback {
         return .array([Slot(workload).item, .unsigned(version), .unsigned(kind), .text(text)])
     }
 
-    /// Nil for one that this release can't read.
+    /// Decodes a setback. Returns nil if this release can't read it.
     init?(_ item: CBOR) {
         guard let fields = try? CBORFields(array: item), let text = fields[3]?.asText else { return nil }
         let causes: [Cause] = [
@@ -67,7 +67,7 @@ extension Setback {
 }
 
 extension HostPlacer {
-    /// The setbacks that living hosts report.
+    /// The rollbacks and other order problems that live hosts report.
     package var setbacks: [(host: String, setback: Setback)] {
         livingHosts.sorted { $0.host < $1.host }.flatMap { host in host.setbacks.map { (host.host, $0) } }
     }

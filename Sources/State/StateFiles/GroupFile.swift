@@ -1,13 +1,13 @@
-// Which group the replicas of a workload's strong state belong to, on this host.
+// Records on this host which Raft group the replicas of a workload's strongly consistent state belong to.
 //
 // Theory of operation
 //
-//   One replica founds a group, once, and all others join it. On a host that knows no others, the first replica to start is the
-//   founder; a file beside the replicas' directories tells the later ones. If there are other hosts, one of them might found its
-//   own group, so an operator has to decide (`mesh state init`), which writes the file without a founder.
+//   One replica founds a group, once, and all others join it. On a host that knows no other hosts, the first replica to start is
+//   the founder, and a file beside the replicas' directories informs the later ones. If there are other hosts, one of them might
+//   found its own group, so an operator has to decide with `mesh state init`, which writes the file without a founder.
 //
-//   The file is one line with the group and its founder: `-` for none yet; the name of a replica, which may have been killed
-//   before it finished; or `begun`.
+//   The file has one line with the group ID and the founder. The founder is `-` if there is none yet, the name of a replica,
+//   which may have been killed before it finished, or `begun` once the group exists on disk.
 
 import Glibc
 import ReplicatedState
@@ -19,17 +19,19 @@ package enum GroupFile {
     private static let begun = "begun"
 
     package enum Beginning: Equatable {
-        /// This replica begins the group, unless its directory has one already.
+        /// This replica founds the group with this ID, unless its directory already has a group.
         case founds(UInt64)
         case joins
-        /// Nobody has said which group there is.
+        /// No group has been chosen yet, and this host may not found one.
         case unknown
     }
 
+    /// Decides whether a starting replica founds the group or joins it.
+    ///
     /// - Parameters:
-    ///   - parent: the directory that holds the replicas'.
-    ///   - replica: the name of the one that starts.
-    ///   - mayFound: this host knows no others.
+    ///   - parent: the directory that contains the replicas' directories.
+    ///   - replica: the name of the starting replica.
+    ///   - mayFound: whether this host knows no other hosts.
     package static func beginning(
         in parent: String, of replica: [UInt8], mayFound: Bool
     ) throws(StateDirectoryError) -> Beginning {
@@ -41,7 +43,7 @@ package enum GroupFile {
             }
             if founder == hexadecimal(replica) { return (.founds(group), nil) }
             if founder == begun { return (.joins, nil) }
-            // Take over if the founder's directory is gone, since any group that it began is gone too.
+            // Become the founder if there is none or its directory was deleted, because any group that it began is lost too.
             guard founder == nobody || !isThere(founder, in: parent) else { return (.joins, nil) }
             return (.founds(group), (group, hexadecimal(replica)))
         }
@@ -61,9 +63,9 @@ package enum GroupFile {
         } == .unknown
     }
 
-    /// A new group begins with a replica whose files are written already.
+    /// Creates a new group whose first replica's files are written in advance, and returns its ID.
     ///
-    /// - Parameter write: is given the group's name.
+    /// - Parameter write: writes those files, given the group's ID.
     package static func begin<Failure: Error>(
         in parent: String, _ write: (UInt64) throws(Failure) -> Void
     ) throws -> UInt64 {
@@ -73,7 +75,7 @@ package enum GroupFile {
         return group
     }
 
-    // MARK: The file
+    // MARK: Reading and writing the file
 
     private static func change(
         _ parent: String, _ decide: (UInt64?, String) -> (Beginning, (UInt64, String)?)

@@ -4,11 +4,11 @@ extension StateDirectory {
     private static let nameFile = "replica"
     private static let nameBytes = 16
 
-    /// 16 random bytes, made at the first call: the name by which other replicas know this one.
+    /// Returns the name by which other replicas know this one: 16 random bytes, generated on the first call.
     ///
-    /// The file holds the number of its own inode behind the name, 8 bytes, big-endian. A copy of the directory, or a backup that
-    /// was restored, has another, and so gets another name, as does a directory whose name is gone or was cut short: its log is
-    /// then another replica's. Under one name the two would write different changes with the same number.
+    /// The file stores its own inode number after the name (8 bytes, big-endian). A copied or restored directory has a different
+    /// inode, and so gets a new name, as does a directory whose name file is missing or truncated. Its log then counts as another
+    /// replica's. With the same name, the two would write different changes under the same number.
     package func replicaName() throws(DiskFailure) -> [UInt8] {
         let count = StateDirectory.nameBytes + 8
         if case .bytes(let bytes) = try perform(.read(file: StateDirectory.nameFile, offset: 0, count: count)),

@@ -3,7 +3,7 @@
 import Glibc
 import ReplicatedState
 
-/// Owned by one process at a time, by a lock on a file inside, and used by one thread at a time.
+/// A state's directory on disk. A lock file gives it to one process at a time, and it must be used by one thread at a time.
 ///
 /// The directory has mode 0700 and its files 0600. The path is resolved once, when it is opened; later operations apply to this
 /// directory, wherever it is moved.
@@ -12,7 +12,7 @@ package final class StateDirectory {
     private let directory: Int32
     /// The lock's descriptor; -1 if the directory is opened read-only, without the lock.
     private let lock: Int32
-    /// The files used last, open; the last one is the most recent.
+    /// A cache of open file descriptors, with the most recently used last.
     private var open: [(name: String, descriptor: Int32)] = []
 
     private static let lockName = "lock"
@@ -33,7 +33,7 @@ package final class StateDirectory {
         }
     }
 
-    /// For lists and reads alone, without the lock.
+    /// Opens the directory for listing and reading only, without taking the lock.
     package init(reading path: String) throws(StateDirectoryError) {
         self.path = path
         lock = -1
@@ -41,10 +41,11 @@ package final class StateDirectory {
         guard directory >= 0 else { throw StateDirectoryError("open(\(path))") }
     }
 
-    /// The directory and its lock, for another process. The lock holds until both processes have closed it.
+    /// The descriptors of the directory and its lock, for passing to another process. The lock is held until both processes have
+    /// closed it.
     package var descriptors: [Int32] { [directory, lock] }
 
-    /// A directory that another process has opened and locked. `path` is for messages alone.
+    /// Adopts a directory that another process has opened and locked. `path` is used only in messages.
     package init(path: String, descriptors: [Int32]) {
         self.path = path
         directory = descriptors[0]
@@ -64,7 +65,7 @@ package final class StateDirectory {
             let above = prefix.isEmpty ? "/" : prefix
             prefix += "/" + part
             if mkdir(prefix, 0o700) == 0 {
-                // The new name survives a crash only when the directory that holds it was synced.
+                // Sync the parent directory, because otherwise the new entry may not survive a crash.
                 let parent = Glibc.open(above, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
                 if parent >= 0 {
                     fsync(parent)
@@ -76,7 +77,7 @@ package final class StateDirectory {
                 if let refusal, ![EACCES, EROFS].contains(refusal.code) { throw refusal }
             }
         }
-        // Parent directories may deny access; the requested directory must not.
+        // Access errors for parent directories are tolerated, but not for the requested directory itself.
         if let refusal { throw refusal }
     }
 
@@ -136,7 +137,7 @@ package final class StateDirectory {
         return .done
     }
 
-    /// 8 bytes, big-endian.
+    /// Returns the file's inode number as 8 big-endian bytes.
     func inode(of file: String) throws(DiskFailure) -> [UInt8] {
         var status = stat()
         try check(fstatat(directory, file, &status, AT_SYMLINK_NOFOLLOW) == 0, "stat", file)
@@ -214,7 +215,8 @@ package final class StateDirectory {
         try check(isDone, "pwrite", file)
     }
 
-    /// Releases a partial allocation on failure: a snapshot, which frees more, may need that space.
+    /// Allocates `size` bytes for a file. On failure, releases the partial allocation, because a snapshot, which frees more, may
+    /// need that space.
     private func preallocate(_ file: String, _ size: Int) throws(DiskFailure) {
         let descriptor = try descriptor(of: file, makes: true)
         var status = stat()

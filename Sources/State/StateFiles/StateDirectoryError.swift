@@ -2,9 +2,9 @@ import Glibc
 
 /// A system call on a state's directory that failed.
 package struct StateDirectoryError: Error, Hashable, Sendable, CustomStringConvertible {
-    /// The call, with the value that it was about.
+    /// The failed call and its argument, such as `open(path)`.
     package let stage: String
-    /// errno. EWOULDBLOCK: another process has the directory.
+    /// The errno value. EWOULDBLOCK means that another process has locked the directory.
     package let code: Int32
 
     init(_ stage: String, code: Int32 = errno) {

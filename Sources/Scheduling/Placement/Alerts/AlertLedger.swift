@@ -1,13 +1,13 @@
-// The incidents of a domain, and how far each receiver has been told of them. Pure.
+// A domain's incidents, and which messages about them each alert receiver has been sent. Performs no I/O.
 //
 // Theory of operation
 //
-//   Every manager has a copy, and copies merge in any order: incidents are an observed-remove set, and all else only grows.
-//   A duty is held by one manager at a time. One duty opens and ends incidents, and one for each receiver sends to it. A duty
-//   passes on when its holder is lost, or can't reach the receiver.
+//   Every manager host has a copy, and copies merge in any order: incidents are an observed-remove set, and everything else only
+//   grows. Each duty is held by one manager at a time. One duty is to open and close incidents, and there is one for sending to
+//   each receiver. A duty passes to another manager when its holder is lost or can't reach the receiver.
 //
-//   A host that is cut off takes all others for lost. Without a majority its incidents are doubtful: one that nobody was told of
-//   is dropped when its host turns out to have run all the time.
+//   A partitioned host considers all others lost. Without a majority, its incidents are unconfirmed. An unconfirmed incident that
+//   no receiver was notified of is dropped if the lost host turns out to have been running all along.
 
 import Primitives
 
@@ -18,9 +18,9 @@ package struct Incident: Hashable, Sendable {
     package let trouble: Trouble
     package let since: WallTime
     package var end: WallTime?
-    /// For a doubtful incident: when the lost host's runner had begun.
+    /// For a lost host that no majority has confirmed, the start time of that host's runner. Otherwise nil.
     package var suspectedRunnerStart: UInt64?
-    /// Messages that each receiver has got: 1 after the opening message, 2 after the closing one.
+    /// The number of messages delivered, by receiver ID: 1 after the opening message, 2 after the closing one.
     var told: [String: UInt64] = [:]
 
     package init(origin: String, number: UInt64, _ trouble: Trouble, since: WallTime) {
@@ -32,7 +32,7 @@ package struct Incident: Hashable, Sendable {
 
     package var id: String { "\(origin)-\(number)" }
 
-    /// How many messages a receiver is still to get.
+    /// Returns the number of messages about this incident that `receiver` has yet to be sent.
     package func untold(to receiver: AlertReceiver) -> Int {
         receiver.wants(trouble) ? max(0, (end == nil ? 1 : 2) - Int(told[receiver.id] ?? 0)) : 0
     }
@@ -48,14 +48,14 @@ package struct AlertLedger: Hashable, Sendable {
     /// A host's view of its domain.
     package struct View: Sendable {
         package let host: String
-        /// Living managers, this one among them, sorted.
+        /// The live manager hosts, including this one, sorted.
         package var managers: [String]
-        /// When the runner of each living host has begun.
+        /// The start time of each live host's runner, by host.
         package var living: [String: UInt64] = [:]
-        /// When the runner of each other host of the domain had begun.
+        /// The last known start time of each unresponsive host's runner, by host.
         package var silent: [String: UInt64] = [:]
         package var troubles: [Trouble] = []
-        /// Keys of the troubles of which nothing is known now. Their incidents stay as they are.
+        /// The keys of the problems whose current status is unknown. Their incidents are left unchanged.
         package var unknown: Set<String> = []
 
         package init(host: String) {
@@ -69,11 +69,11 @@ package struct AlertLedger: Hashable, Sendable {
         let host: String
     }
 
-    /// The oldest first.
+    /// The open incidents, and closed ones that still have messages to send, oldest first.
     package private(set) var incidents: [Incident] = []
     /// The highest number of each manager's incidents that this copy has seen.
     private var seen: [String: UInt64] = [:]
-    /// By the id of a receiver.
+    /// The manager responsible for sending to each receiver, by receiver ID. The key `reviewDuty` is for opening and closing incidents.
     private var duties: [String: Duty] = [:]
     private static let reviewDuty = ""
 
@@ -96,7 +96,7 @@ package struct AlertLedger: Hashable, Sendable {
 
     private func hasSeen(_ incident: Incident) -> Bool { seen[incident.origin] ?? 0 >= incident.number }
 
-    /// Two sides of a partition may each have opened an incident for one trouble.
+    /// Merges open incidents for the same problem, which the two sides of a partition may each have opened.
     private mutating func joinTwins() {
         var (joined, open): ([Incident], [String: Int]) = ([], [:])
         for incident in incidents.sorted(by: { ($0.since, $0.id) < ($1.since, $1.id) }) {
@@ -112,7 +112,7 @@ package struct AlertLedger: Hashable, Sendable {
 
     // MARK: Incidents
 
-    /// Takes the duties of lost managers where this host is next, and opens and ends incidents where that is its duty.
+    /// Takes over the duties of lost managers if this host is next in line, and opens and closes incidents if that is this host's duty.
     package mutating func review(_ view: View, for receivers: [AlertReceiver], at now: WallTime) {
         let names = [AlertLedger.reviewDuty] + receivers.map(\.id)
         for name in names where view.managers.first == view.host {
@@ -153,7 +153,7 @@ package struct AlertLedger: Hashable, Sendable {
 
     // MARK: Messages
 
-    /// The message that this host is to send now; nil where there is none, or another host has the duty.
+    /// Returns the next message for this host to send to `receiver`, or nil if there is none or another host is responsible.
     package func next(for receiver: AlertReceiver, _ view: View) -> AlertMessage? {
         guard duties[receiver.id]?.host == view.host else { return nil }
         let incident = incidents.first { incident in
@@ -172,7 +172,7 @@ package struct AlertLedger: Hashable, Sendable {
         incidents[index].told.merge([message.receiver.id: message.isEnd ? 2 : 1], uniquingKeysWith: max)
     }
 
-    /// Passes the delivery on to the next living manager.
+    /// After a failed delivery, passes the responsibility for that receiver to the next live manager.
     package mutating func failed(_ message: AlertMessage, _ view: View) {
         guard duties[message.receiver.id]?.host == view.host,
             let next = view.managers.first(where: { $0 > view.host }) ?? view.managers.first,
@@ -228,8 +228,8 @@ extension Incident {
 }
 
 extension Limits {
-    /// Open incidents, and ended ones that wait for a receiver.
+    /// The maximum number of incidents, counting open ones and closed ones with undelivered messages.
     package static let incidentsMaximum = 200
-    /// An incident that has ended waits for a receiver for so long.
+    /// How long the delivery of a closed incident's messages is retried.
     package static let alertRetryInterval = MonotonicTime.Duration.seconds(3 * 86_400)
 }

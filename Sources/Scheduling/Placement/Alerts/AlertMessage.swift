@@ -1,9 +1,9 @@
-// A message for one receiver, as the runner hands it to the process that delivers it, and the delivery's outcomes.
+// An alert message for one receiver, as the runner passes it to the delivery process, and that process's outcomes.
 
 import Primitives
 
 package struct AlertMessage: Hashable, Sendable {
-    /// The first word of `mesh` for that process; a hidden subcommand.
+    /// The hidden subcommand of `mesh` that delivers an alert.
     package static let subcommand = "deliver-alert"
     /// The environment variable that carries the message, since other users could see an argument.
     package static let variable = "MESH_ALERT"
@@ -12,7 +12,7 @@ package struct AlertMessage: Hashable, Sendable {
     package let isEnd: Bool
     package let receiver: AlertReceiver
     package let sender: String
-    /// Nothing is sent: the process only sees whether the receiver can be reached.
+    /// Whether the delivery only tests that the receiver is reachable, without sending anything.
     package var isProbe = false
 
     package init(_ incident: Incident, isEnd: Bool, to receiver: AlertReceiver, from sender: String) {
@@ -45,21 +45,21 @@ package enum DeliveryFailure: Int32, Error, Sendable {
     case refused, login, tls, noCurl
     case unanswered
 
-    /// The exit code of a delivery that was told to wait for up to 2^N seconds is this plus N.
+    /// The base of the exit codes that request a delay. This value plus N means that the receiver asked to wait up to 2^N seconds.
     private static let waitingCode: Int32 = 100
     private static let doublingsMaximum: Int32 = 12
 
-    /// - Parameter retryAfter: the seconds that the receiver has asked for.
+    /// Returns the exit code for this failure. `retryAfter` is the delay in seconds that the receiver has requested.
     package func exitCode(retryAfter: Int?) -> Int32 {
         guard let retryAfter, retryAfter > 0 else { return rawValue }
         return Self.waitingCode
             + min(Int32(Int.bitWidth - (retryAfter - 1).leadingZeroBitCount), Self.doublingsMaximum)
     }
 
-    /// The failure of a delivery, and the pause before the next. An outage is looked at often, since that costs the receiver
-    /// nothing. A refusal lasts, and servers ban a host that repeats it.
+    /// Decodes a delivery's exit code into the failure and the delay before the next attempt. An unreachable server is retried
+    /// often, because that costs it nothing. Rejections back off, because they persist, and servers ban hosts that repeat them.
     ///
-    /// - Parameter failures: in a row, this one included.
+    /// - Parameter failures: the number of consecutive failures, including this one.
     package static func read(exitCode: Int32, failures: UInt64) -> (
         failure: DeliveryFailure, pause: MonotonicTime.Duration
     ) {

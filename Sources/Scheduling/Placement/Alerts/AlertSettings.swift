@@ -1,4 +1,4 @@
-// `alerts:`: the receivers of a domain's alerts. Their addresses and passwords are secrets.
+// The `alerts:` setting, which lists the receivers of a domain's alerts. Their addresses and passwords are secrets.
 
 import Identity
 import Primitives
@@ -12,11 +12,11 @@ package struct AlertReceiver: Hashable, Sendable {
     package let address: String
     /// The recipients of mail.
     package var recipients: [String] = []
-    /// `token`, `user`, `password`, `from`, `tls`.
+    /// The receiver's options by name: `token`, `user`, `password`, `from` and `tls`.
     package var options: [String: String] = [:]
-    /// Empty for all kinds.
+    /// The kinds of problem that this receiver is notified of, or empty for all.
     package var kinds: [String] = []
-    /// Patterns of workloads; empty for all. Troubles of hosts pass in any case.
+    /// Patterns of the workloads that this receiver is notified about, or empty for all. Problems of hosts aren't filtered by name.
     package var names: [String] = []
 
     package init(_ form: Form, _ address: String) {
@@ -24,10 +24,10 @@ package struct AlertReceiver: Hashable, Sendable {
         self.address = address
     }
 
-    /// The id stays the same when a password changes, so that no alert is sent again.
+    /// A stable ID of the receiver. It excludes the options, so that changing a password doesn't resend any alert.
     package var id: String { String(CBOR.texts([form.rawValue, address] + recipients).shortHash, radix: 16) }
 
-    /// `HOST` or `HOST:PORT` of the address, without a user or a password.
+    /// The `HOST` or `HOST:PORT` part of the address, without a user or password.
     package var server: String {
         let rest = address.range(ofFirst: "://").map { address[$0.upperBound...] } ?? ""
         let authority = rest.prefix { !"/?#".contains($0) }
@@ -35,7 +35,7 @@ package struct AlertReceiver: Hashable, Sendable {
             authority[(authority.lastIndex(of: "@").map(authority.index(after:)) ?? authority.startIndex)...])
     }
 
-    /// For people; it holds no secret.
+    /// A description of the receiver for display, which contains no secret.
     package var label: String {
         form == .mail ? "mail to \(recipients.joined(separator: ", "))" : "\(form.rawValue) at \(server)"
     }
@@ -46,7 +46,8 @@ package struct AlertReceiver: Hashable, Sendable {
         return names.contains { AlertReceiver.filter($0, matches: workload) }
     }
 
-    /// A word without a slash names a project, or a workload of any project.
+    /// Returns whether the pattern `name` matches `workload`. A pattern without a slash matches a project, or a workload of any
+    /// project.
     package static func filter(_ name: String, matches workload: WorkloadName) -> Bool {
         (name.contains("/") ? [name] : ["\(name)/*", "*/\(name)"]).contains {
             (try? IdentityPattern(parsing: $0, namespace: "default", trustDomain: nil))?.matches(workload)
@@ -74,12 +75,13 @@ package struct AlertReceiver: Hashable, Sendable {
 
 package struct AlertSettings: Hashable, Sendable {
     package var receivers: [AlertReceiver] = []
-    /// When these settings were applied; always later than those they replace. 0 before the first.
+    /// The time at which these settings were applied, which is later than that of the settings they replace. 0 if none were
+    /// applied yet.
     package var time = WallTime(seconds: 0)
 
     package init() {}
 
-    /// All hosts come to the same answer.
+    /// Returns whether these settings supersede `other`. Ties are broken by the encoding, so that all hosts agree.
     package func replaces(_ other: AlertSettings) -> Bool {
         time == other.time ? other.encoded().lexicographicallyPrecedes(encoded()) : time > other.time
     }
@@ -96,7 +98,7 @@ package struct AlertSettings: Hashable, Sendable {
 }
 
 extension Trouble {
-    /// Nil for a trouble of a host or a certificate.
+    /// The workload that this problem concerns, or nil if it concerns a host or a certificate.
     package var workload: WorkloadName? {
         let parts = name.split(separator: "/").map(String.init)
         return parts.count == 2 ? try? WorkloadName(namespace: parts[0], name: parts[1]) : nil

@@ -1,4 +1,4 @@
-// The file in which a runner keeps its ledger, and tells `mesh` how the alerts stand. It holds no secret.
+// The file in which a runner stores its alert ledger and reports the status of alerts to `mesh`. It contains no secret.
 
 import Primitives
 import Workloads
@@ -7,15 +7,15 @@ package struct AlertStatus: Hashable, Sendable {
     package var ledger = AlertLedger()
     /// The revision of this host's last `ManagerRecord`.
     package var revision: UInt64 = 0
-    /// The time of the settings that the runner follows.
+    /// The time at which the alert settings that the runner uses were applied.
     package var settingsTime = WallTime(seconds: 0)
-    /// Living managers that have these settings.
+    /// The live managers that have the current alert settings.
     package var senders: [String] = []
-    /// Living managers that lack them.
+    /// The live managers that lack the current alert settings.
     package var behind: [String] = []
-    /// The troubles of all hosts, as this one knows them.
+    /// The current problems of all hosts, as far as this host knows.
     package var troubles: [Trouble] = []
-    /// Why this host's last delivery to a receiver has failed, by the receiver's id.
+    /// The reason why this host's last delivery to a receiver failed, by receiver ID.
     package var failures: [String: String] = [:]
 
     package init() {}
@@ -42,6 +42,7 @@ package struct AlertStatus: Hashable, Sendable {
 }
 
 extension MeshPaths {
-    /// A list of `Trouble`, in which the agent of the sites tells the runner of their certificates.
+    /// The file in which the agent that serves the sites reports problems with their certificates to the runner, as a list of
+    /// `Trouble`.
     package var siteTroublesFile: String { alertsDirectory + "/sites" }
 }

@@ -1,9 +1,9 @@
-// A manager's entry in the domain's store: the key for which others seal data, and its own alert settings and ledger, sealed for
-// the other managers. A manager is any host whose operator's key covers all names.
+// A manager's entry in the domain's store: the public key to which others encrypt data for it, and its own alert settings and
+// ledger, encrypted for the other managers. A manager is any host whose operator key covers all workload names.
 //
 //     [ [body, signature], certificate ]
 //
-// Any host can write into the store, so a record counts by its signature alone.
+// Any host can write to the store, so a record is trusted only by its signature.
 
 import Identity
 import Orders
@@ -14,13 +14,13 @@ package struct ManagerRecord: Hashable, Sendable {
     package static let keyPrefix = "manager:"
 
     package let host: String
-    /// Rises with each record of the host.
+    /// A number that increases with each record that the host writes.
     package let revision: UInt64
     package let sealKey: X25519PublicKey
     package let certificate: Certificate
     private let sealed: [UInt8]
 
-    /// The settings and the ledger; nil where they aren't sealed for this reader.
+    /// Decrypts the alert settings and the ledger. Returns nil if they aren't encrypted for `reader`.
     package func open(by reader: SealKey) -> (settings: AlertSettings, ledger: AlertLedger)? {
         guard let bytes = reader.open(sealed),
             let fields = try? CBORFields(array: CBOR(canonical: bytes), atLeast: 2),
@@ -41,7 +41,7 @@ package struct ManagerRecord: Hashable, Sendable {
         return manager.certificate.record(body.encoded(), context: .managerRecord, signedBy: manager.key)
     }
 
-    /// Nil unless a manager has signed it.
+    /// Decodes and verifies a record. Returns nil unless a manager has signed it.
     package init?(canonical bytes: [UInt8], _ trust: OrderTrust, at now: WallTime) {
         guard let (body, certificate) = trust.record(bytes, context: .managerRecord, at: now),
             certificate.manages,
@@ -57,7 +57,7 @@ package struct ManagerRecord: Hashable, Sendable {
     }
 }
 
-/// This host's operator's key, where it covers all names.
+/// This host's operator key, if it covers all workload names and so makes the host a manager.
 package struct ManagerKey: Sendable {
     fileprivate let key: SigningKeyPair
     package let certificate: Certificate

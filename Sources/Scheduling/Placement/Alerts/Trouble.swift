@@ -1,5 +1,5 @@
-// A condition that a person should know of while it lasts. Its text never holds a program's output, since it goes to other
-// people's servers.
+// A problem that an operator should know about while it lasts. Its text never contains a program's output, because it is sent to
+// third-party servers.
 
 import Primitives
 import Workloads
@@ -15,7 +15,7 @@ package struct Trouble: Hashable, Sendable {
 
         package var isOfService: Bool { self == .unhealthy || self == .restarting || self == .failed }
 
-        /// The page of the manual that says what to do.
+        /// The path of the runbook page that explains how to fix this kind of problem.
         package var runbook: String {
             switch self {
             case .hostLost: "docs/runbook/host-lost.md"
@@ -32,7 +32,8 @@ package struct Trouble: Hashable, Sendable {
     }
 
     package let kind: Kind
-    /// A workload or volume as `NAMESPACE/NAME`, a certificate or a guest token; empty for a trouble of the host.
+    /// The subject of the problem: a workload or volume as `NAMESPACE/NAME`, a certificate or a guest token. Empty for a problem
+    /// of the host.
     package let name: String
     package let host: String
     package let text: String
@@ -44,7 +45,8 @@ package struct Trouble: Hashable, Sendable {
         self.text = text.cut(to: Limits.historyTextBytesMaximum)
     }
 
-    /// Equal for all reports of one trouble. A service has one, on however many hosts it fails.
+    /// A key that is equal for all reports of the same problem. A failing service has one key, regardless of how many hosts it
+    /// fails on.
     package var key: String {
         "\(kind.isOfService ? "service" : kind.rawValue) \(name.isEmpty ? host : name)"
     }
@@ -72,7 +74,7 @@ package struct Trouble: Hashable, Sendable {
 
     package var item: CBOR { .texts([kind.rawValue, name, host, text]) }
 
-    /// Nil also for a kind of a later release.
+    /// Decodes a problem. Returns nil if it is malformed or of a kind from a later release.
     package init?(_ item: CBOR) {
         let parts = item.asArray?.compactMap(\.asText) ?? []
         guard parts.count >= 4, let kind = Kind(rawValue: parts[0]) else { return nil }
@@ -80,9 +82,9 @@ package struct Trouble: Hashable, Sendable {
     }
 }
 
-/// The part of a heartbeat that alerts go by. Heartbeats aren't stored, so they also come from a host whose disk is full.
+/// The part of a heartbeat that alerts are based on. Heartbeats aren't stored, so even a host with a full disk sends them.
 package struct HostReport: Hashable, Sendable {
-    /// Of the host's last `ManagerRecord`; 0 where it has none.
+    /// The revision of the host's last `ManagerRecord`, or 0 if it has none.
     package let revision: UInt64
     package let troubles: [Trouble]
 
@@ -101,11 +103,11 @@ package struct HostReport: Hashable, Sendable {
 }
 
 extension MeshPaths {
-    /// The agent writes the troubles of the domain's services there.
+    /// The file to which the domain's agent writes the problems of the domain's services.
     package var domainTroublesFile: String { alertsDirectory + "/domain" }
 }
 
 extension Limits {
-    /// The most troubles that one host reports.
+    /// The maximum number of problems that one host reports.
     package static let reportedTroublesMaximum = 64
 }

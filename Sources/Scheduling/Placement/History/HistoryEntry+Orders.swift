@@ -1,4 +1,4 @@
-// The entry for an order: what it changes, and who gave it. Values of variables and commands are left out.
+// Creates the history entry for a deployment order: what it changes, and who issued it. Values of variables and commands are omitted.
 
 import Identity
 import Orders
@@ -6,9 +6,9 @@ import Primitives
 import Workloads
 
 extension HistoryEntry {
-    /// Nil where the order changes nothing, as one that is only signed again.
+    /// Returns nil if the order changes nothing, for example because it was only signed again.
     ///
-    /// - Parameter command: such as `mesh apply`.
+    /// - Parameter command: the command that issued the order, such as `mesh apply`.
     package init?(
         _ order: PlacementOrder, after former: PlacementOrder?, by user: String, with command: String,
         at time: WallTime

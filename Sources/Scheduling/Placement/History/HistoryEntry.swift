@@ -9,19 +9,19 @@ package struct HistoryEntry: Hashable, Sendable {
 
     /// The time of the last occurrence, if the event was repeated.
     package var time: WallTime
-    /// The time of the first occurrence. With the name it identifies the entry.
+    /// The time of the first occurrence. Together with `name`, it identifies the entry.
     package var first: WallTime
     package var count: UInt64 = 1
-    /// A `Kind`, or one of a later release.
+    /// The raw value of a `Kind`, or a kind from a later release.
     package let kind: String
-    /// `NAMESPACE/NAME`; empty for an event of a host.
+    /// The workload as `NAMESPACE/NAME`, or empty for an event of a host.
     package let name: String
-    /// From 0 on.
+    /// The number of the workload's instance, starting at 0.
     package var instance: UInt32 = 0
     package let text: String
-    /// For programs, such as `exit_code`.
+    /// Machine-readable details, such as `exit_code`.
     package let details: [String: String]
-    /// The part that only managers may read on other hosts: a program's last output, or a check's answer.
+    /// The part that only managers may read on other hosts: a program's last output, or a health check's response.
     package var output: String
 
     package init(
@@ -37,7 +37,7 @@ package struct HistoryEntry: Hashable, Sendable {
         self.details = details.mapValues { $0.cut(to: 128) }
     }
 
-    /// The text and the output.
+    /// The entry's text followed by its output, for display.
     package var wording: String { output.isEmpty ? text : "\(text): \(output)" }
 
     package struct Identity: Hashable, Sendable {
@@ -47,7 +47,8 @@ package struct HistoryEntry: Hashable, Sendable {
 
     package var identity: Identity { Identity(first: first, name: name) }
 
-    /// The last output may differ, since it often holds a time or a process id.
+    /// Returns whether this entry repeats `other`. The output is ignored except for refusals, because it often contains a time or
+    /// a process ID.
     func repeats(_ other: HistoryEntry) -> Bool {
         (kind, name, instance, text) == (other.kind, other.name, other.instance, other.text)
             && (kind != Kind.refusal.rawValue || output == other.output)
@@ -82,7 +83,7 @@ extension HistoryEntry {
 }
 
 extension WallTime {
-    /// A time in the history or in an alert. Their limit is lower than `millisecondsMaximum`.
+    /// Decodes a time in a history entry or an alert. Its upper limit is lower than `millisecondsMaximum`.
     init?(_ item: CBOR?) {
         guard let time = item?.asWallTime, time.milliseconds < 1 << 47 else { return nil }
         self = time

@@ -1,4 +1,4 @@
-// A page of a host's journal, as it lies on a disk and in the domain's store.
+// A page of a host's history journal, as stored on disk and in the domain's store.
 
 import Identity
 import Primitives
@@ -8,21 +8,22 @@ package struct HistoryPage: Hashable, Sendable {
     package static let keyPrefix = "history:"
 
     package private(set) var entries: [HistoryEntry]
-    /// Identifies the runner process that shared it.
+    /// The ID of the runner process that published the page.
     package private(set) var writer: UInt64 = 0
-    /// A hash of the keys for which it is sealed.
+    /// A hash of the public keys for which the page's outputs are encrypted.
     package private(set) var readers: UInt64 = 0
-    /// The outputs of its entries; empty where they stand in the entries, or there are none.
+    /// The encrypted outputs of the entries. Empty if the outputs are in the entries themselves, or there are none.
     private var sealed: [UInt8] = []
 
     package init(_ entries: [HistoryEntry]) { self.entries = entries }
 
-    /// Whether it has outputs that weren't opened.
+    /// Whether the page has outputs that haven't been decrypted.
     package var isSealed: Bool { !sealed.isEmpty }
 
     package static func key(of host: String, _ number: Int) -> String { "\(keyPrefix)\(host)/\(number)" }
 
-    /// Nil for a key that names no page. Any host can write keys, and they become names of files.
+    /// Parses a store key into a host and page number, or returns nil. The key is validated because any host can write keys, and
+    /// they become file names.
     package static func place(of key: String) -> (host: String, number: Int)? {
         let parts = key.dropFirst(keyPrefix.count).split(separator: "/", omittingEmptySubsequences: false)
         guard key.hasPrefix(keyPrefix), parts.count == 2, WorkloadName.isLabel(String(parts[0])),
@@ -43,7 +44,7 @@ package struct HistoryPage: Hashable, Sendable {
         }
     }
 
-    /// The page as other hosts get it.
+    /// Returns the page as it is published to other hosts, with its outputs encrypted for `readers`.
     package func shared(by writer: UInt64, for readers: [X25519PublicKey], seed: [UInt8]) -> HistoryPage {
         var page = HistoryPage(withoutOutputs)
         (page.writer, page.readers) = (writer, HistoryPage.hash(of: readers))
@@ -54,7 +55,7 @@ package struct HistoryPage: Hashable, Sendable {
         return page
     }
 
-    /// Gives the entries their outputs back, where it is sealed for this reader.
+    /// Decrypts the outputs back into the entries, if the page is encrypted for `reader`.
     package mutating func open(by reader: SealKey?) {
         guard isSealed, let bytes = reader?.open(sealed),
             let outputs = try? CBOR(canonical: bytes).asArray ?? [], outputs.count >= entries.count
@@ -81,6 +82,6 @@ package struct HistoryPage: Hashable, Sendable {
 }
 
 extension Limits {
-    /// A page with its seal, which takes 66 bytes for each manager.
+    /// The maximum size of a published page, including the encryption overhead of 66 bytes per manager.
     package static let sharedPageBytesMaximum = 16 << 10
 }

@@ -1,25 +1,26 @@
-// The history of one host, within a fixed size. Pure.
+// The event history of one host, within a fixed size. Performs no I/O.
 //
 // Theory of operation
 //
-//   Entries lie in small pages, so that an event rewrites one page on each disk of the domain. Their order comes from their
-//   times alone. An event that is repeated again and again is counted in its last entry.
+//   Entries are stored in small pages, so that an event rewrites only one page on each disk of the domain. Entries are ordered
+//   only by their times. An event that keeps repeating is counted in its last entry.
 //
-//   A new entry takes the room of one that is older than five weeks, or else a new page. Once all pages are full, the workload
-//   with the most entries of one kind loses its oldest, so that no noisy workload wipes out the history of the others.
+//   A new entry replaces one that is older than five weeks, or else starts a new page. Once all pages are full, the workload with
+//   the most entries of one kind loses its oldest, so that a noisy workload can't wipe out the history of the others.
 
 import Primitives
 
 package struct Journal: Sendable {
     package private(set) var pages: [Int: [HistoryEntry]] = [:]
-    /// Pages that have changed since the caller emptied this.
+    /// The pages that have changed since the caller last cleared this set.
     package var changed: Set<Int> = []
     private var sizes: [Int: Int] = [:]
-    /// The page that is tried first.
+    /// The page into which the next entry is inserted, if it has room.
     private var current: Int
     private var lastTime: WallTime?
 
-    /// - Parameter seed: chooses the first page. A host that was installed again then hardly overwrites one of its former life.
+    /// - Parameter seed: selects the first page, so that a reinstalled host is unlikely to overwrite a page from its previous
+    ///   installation.
     package init(_ pages: [Int: [HistoryEntry]] = [:], seed: UInt64 = 0) {
         self.pages = pages.filter { (0..<Limits.historyPagesMaximum).contains($0.key) }
         sizes = self.pages.mapValues { $0.reduce(0) { $0 + Journal.size(of: $1) } }
@@ -28,7 +29,7 @@ package struct Journal: Sendable {
 
     package mutating func add(_ new: HistoryEntry) {
         var entry = new
-        // Events of one millisecond keep their order. A clock that was set back is followed.
+        // Advance the time so that events within one millisecond stay in order. A clock set back by a second or more is accepted.
         if let lastTime, entry.time <= lastTime, lastTime < entry.time + .seconds(1) {
             entry.time = lastTime + .milliseconds(1)
             entry.first = entry.time
@@ -48,7 +49,7 @@ package struct Journal: Sendable {
         }
     }
 
-    /// Takes the entries of an earlier life of this host, as far as there is room.
+    /// Adds entries from an earlier installation of this host, as far as there is room.
     package mutating func absorb(_ entries: [HistoryEntry], of number: Int) {
         let known = Set(pages.values.joined().map(\.identity))
         let before = current
@@ -59,14 +60,15 @@ package struct Journal: Sendable {
         current = before
     }
 
-    /// The newest entry that passes.
+    /// Returns the newest entry that satisfies `isWanted`.
     package func last(where isWanted: (HistoryEntry) -> Bool) -> HistoryEntry? {
         pages.values.joined().filter(isWanted).max { $0.time < $1.time }
     }
 
     // MARK: Repetitions
 
-    /// The entry in which an event is counted: the last of three like it, with short pauses and no change in between.
+    /// Returns the page and entry in which to count a repeated event: the last of three like it, with short gaps and no config
+    /// change in between.
     private func repeated(by entry: HistoryEntry) -> (Int, HistoryEntry)? {
         let change = HistoryEntry.Kind.change.rawValue
         var own: [(number: Int, entry: HistoryEntry)] = []
@@ -86,7 +88,7 @@ package struct Journal: Sendable {
         return entry.kind != change && like.count == 3 ? like.first : nil
     }
 
-    // MARK: Room
+    // MARK: Allocating and evicting entries
 
     private static func size(of entry: HistoryEntry) -> Int { entry.item.encoded().count }
 
@@ -95,7 +97,7 @@ package struct Journal: Sendable {
         let numbers = (0..<Limits.historyPagesMaximum).lazy.map { [current] in
             (current + $0) % Limits.historyPagesMaximum
         }
-        // The frame of a page takes a few bytes.
+        // Reserve 8 bytes for the page's own framing.
         let found = numbers.first { number in
             (opensPage || number == current || sizes[number] != nil)
                 && sizes[number, default: 0] + size <= Limits.historyPageBytesMaximum - 8
@@ -146,8 +148,8 @@ package struct Journal: Sendable {
 extension Limits {
     package static let historyPagesMaximum = 128
     package static let historyPageBytesMaximum = 4 << 10
-    /// Older entries give way to new ones before the journal grows.
+    /// The age from which entries are replaced by new ones before the journal grows.
     package static let historyDuration = MonotonicTime.Duration.seconds(35 * 86_400)
-    /// An event that comes again within this time is a repetition.
+    /// The maximum gap between two equal events for the second to count as a repetition.
     package static let historyRepeatDuration = MonotonicTime.Duration.seconds(1_200)
 }

@@ -1,4 +1,4 @@
-// The differences between two specs of a workload, by the names that people know. Typed configs are compared, never their texts.
+// The differences between two specs of a workload, under the names that users know. Typed configs are compared, never their texts.
 
 import Identity
 import Workloads
@@ -6,13 +6,15 @@ import Workloads
 package struct SpecDifference: Hashable, Sendable {
     /// The changes that need a restart of the program.
     package private(set) var fixed: [String]
-    /// The changed keys, and all else that a running program can follow.
+    /// The names of the changed config keys, and of the other changes that don't need a restart.
     package private(set) var names: [String]
     /// Whether the running sidecar has to apply a change.
     package let isLive: Bool
 
-    /// - Parameter hasStaleFiles: a secret or config on the disk has another content than the new spec wants. Only that tells
-    ///   of a change where the former spec, of an earlier release, has no hash of them.
+    /// Compares two specs.
+    ///
+    /// - Parameter hasStaleFiles: whether a secret or config on disk differs from the new spec. This is the only sign of such a
+    ///   change if the old spec, from an earlier release, has no hash of them.
     package init(
         from old: WorkloadSpec, _ oldConfiguration: WorkloadConfiguration, to spec: WorkloadSpec,
         _ configuration: WorkloadConfiguration, hasStaleFiles: Bool = false
@@ -22,11 +24,11 @@ package struct SpecDifference: Hashable, Sendable {
         let keys = ConfigurationKey.all.filter { $0.differs(before, after) }
         isLive = keys.contains { $0.change == .live }
         fixed = keys.filter(\.needsStart).map(\.name)
-        // Hosts of earlier releases read `names` at the start alone.
+        // A change of `names` needs a restart, because hosts of earlier releases read it only at startup.
         if old.ownNames(of: before) != spec.ownNames(of: after) { fixed.append("names") }
         if before.httpProgramPorts != after.httpProgramPorts { fixed.append("its http ports") }
         if old.directory != spec.directory, after.dependsOnDirectory { fixed.append("its directory") }
-        // A service of an earlier release gets its input at its next start.
+        // Skip this for a service deployed by an earlier release, which gets its input at its next start.
         if old.composeOrigin != nil, old.openInput != spec.openInput { fixed.append("its input") }
         if old.writtenEnvironment != spec.writtenEnvironment { fixed.append("its variables") }
         if old.filesGeneration != spec.filesGeneration { fixed.append("a new container") }
@@ -58,7 +60,7 @@ package struct SpecDifference: Hashable, Sendable {
 }
 
 extension WorkloadSpec {
-    /// The variable with a hash of its secrets and configs. Programs of images don't see it.
+    /// The environment variable that holds a hash of the workload's secrets and configs. Programs that run from images don't see it.
     package static let filesMarkName = "MESH_FILES_APPLIED"
 
     fileprivate var filesMark: String? {
@@ -67,7 +69,7 @@ extension WorkloadSpec {
 
     fileprivate var openInput: String? { environment.first { $0.hasPrefix(OpenInput.variableName + "=") } }
 
-    /// The variables that its source sets.
+    /// The environment variables that the workload's source file sets, without those that mesh adds.
     fileprivate var writtenEnvironment: [String] {
         ownEnvironment.filter {
             !$0.hasPrefix(WorkloadSpec.filesMarkName + "=")
@@ -76,7 +78,7 @@ extension WorkloadSpec {
         }
     }
 
-    /// The configured names, except those of other projects' services in its networks.
+    /// Returns the configured host names, except those of other projects' services in the workload's networks.
     fileprivate func ownNames(of configuration: WorkloadConfiguration) -> [KnownName] {
         configuration.names.filter { name in
             guard !networks.isEmpty, case .workload(let target) = name.target else { return true }
@@ -84,7 +86,8 @@ extension WorkloadSpec {
         }
     }
 
-    /// A directory that only begins to travel is the same for the instances that have it.
+    /// Returns whether the contents of a shipped project directory have changed. A directory that is shipped for the first time
+    /// doesn't count.
     fileprivate func hasOtherDirectories(than former: WorkloadSpec) -> Bool {
         mounts.contains { mount in
             guard let files = mount.files, let before = former.mount(like: mount)?.files else { return false }
@@ -94,7 +97,7 @@ extension WorkloadSpec {
 
     fileprivate func hasOtherFiles(than former: WorkloadSpec) -> Bool {
         if let mark = former.filesMark, mark != filesMark { return true }
-        // On one host, earlier releases kept no files in a spec.
+        // For a single host, earlier releases stored no files in a spec, so there is nothing to compare.
         if former.filesMark == nil, filesMark != nil, former.files.isEmpty { return false }
         return Set(former.files) != Set(files)
     }

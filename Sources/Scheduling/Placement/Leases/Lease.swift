@@ -1,65 +1,66 @@
-// A host's part in the lease of a service with `takeover`: as a voter, and as the holder while it is the home. Pure.
+// A host's role in the failover lease of a service with `takeover`: as a voter, and as the holder while it is the service's home
+// host. Performs no I/O.
 //
 // Theory of operation
 //
-//   Orders propose a home, and may be stale or contradict each other. The lease alone decides whether a host may write.
+//   Deployment orders propose a home host, and may be stale or contradict each other. Only the lease decides whether a host may write.
 //
-//   The home sends a request each second. It holds the lease for `leaseDuration` from the sending of a request that a majority of
-//   the voters has granted. A voter grants to another host only `leaseWaitDuration` after its last grant, or once the former
-//   holder has voted for a successor, which it does after its programs have ended. Any two majorities share a voter, so two hosts
-//   never hold the lease together. Each host measures durations on its own clock, and never compares clocks.
+//   The home host sends a request every second. It holds the lease for `leaseDuration` from the time it sent a request that a
+//   majority of the voters has granted. A voter grants to another host only `leaseWaitDuration` after its last grant, or once the
+//   previous holder has voted for a successor, which it does after its programs have exited. Any two majorities share a voter, so
+//   two hosts never hold the lease at the same time. Each host measures durations on its own clock, and never compares clocks.
 //
-//   A voter's promise is on the disk before its answer leaves. It never returns to a lower epoch, so overtaken data stays idle.
+//   A voter's promise is on disk before its answer is sent. A voter never returns to a lower epoch, so superseded data stays unused.
 //
-//   The holder changes the voters by Raft's rules: one host at a time, each change confirmed by a majority before the next.
-//   It makes a change only if the voters that have just granted are also a majority afterwards, since a new voter may be dead.
-//   A voter refuses a host that knows older voters than itself. A new holder first has the voters confirm its own term.
+//   The holder changes the voters by Raft's rules: one host at a time, with each change confirmed by a majority before the next.
+//   It makes a change only if the voters that have just granted are also a majority afterwards, because a new voter may be dead.
+//   A voter rejects a host whose list of voters is older than its own. A new holder first has the voters confirm its own term.
 
 import Primitives
 
 package struct Lease: Sendable {
     package struct Facts: Sendable {
-        /// The term according to this host's order.
+        /// The lease term (epoch and holder) according to this host's deployment order.
         package var term: LeaseTerm
-        /// Whether a program that depends on the lease has a process here.
+        /// Whether a program that depends on the lease is running on this host.
         package var isRunning = false
-        /// Other hosts that answer.
+        /// The other hosts that are responding.
         package var living: Set<String> = []
-        /// The living hosts that have stored the voters of this term, and so could become voters.
+        /// The live hosts that have stored this term's list of voters, and so could become voters.
         package var ready: Set<String> = []
-        /// Hosts that a person has declared off. Their votes are never needed.
+        /// The hosts that an operator has declared powered off. Their votes are never needed.
         package var off: Set<String> = []
         /// Hosts that may not run the service. At most one of them votes, to break a tie.
         package var witnesses: Set<String> = []
-        /// False while the record can't be written.
+        /// Whether the set of voters may be changed, which is false while the lease record can't be written to disk.
         package var mayChangeVoters = true
 
         package init(term: LeaseTerm) { self.term = term }
     }
 
-    /// Has to be on the disk before the messages of the step that changed it are sent.
+    /// The lease's durable state. After a call changes it, it must be on disk before that call's messages are sent.
     package private(set) var record: LeaseRecord
     private let host: String
     private let run: UInt64
     private var term = LeaseTerm.none
     private var termBegin: MonotonicTime
     private var steppedAt: MonotonicTime
-    /// The last grant to the holder of `record.promise`; nil once that host has given the lease up.
+    /// The time of the last grant to the holder of `record.promise`, or nil once that host has released the lease.
     private var grantedAt: MonotonicTime?
-    /// The last sign of a working holder, or the moment from which this host could have heard one.
+    /// The time of the last request from a working holder, or from which this host could have received one.
     private var quietSince: MonotonicTime
-    /// The time of the last request that each voter has granted, for the present term and voters.
+    /// The send time of the last request that each voter has granted, for the current term and voters.
     private var grants: [String: MonotonicTime] = [:]
     private var requestsAt: MonotonicTime
-    /// This host's programs have to be gone by then. Nil where it holds no lease.
+    /// The time by which this host's programs must have exited unless the lease is renewed, or nil if it holds no lease.
     package private(set) var deadline: MonotonicTime?
 
-    /// - Parameter run: another number at each start of the host's runner.
+    /// - Parameter run: a number that differs for each start of the host's runner.
     package init(_ record: LeaseRecord, host: String, run: UInt64, at now: MonotonicTime) {
         self.record = record
         self.host = host
         self.run = run
-        // The former runner may have granted a moment ago.
+        // Start all timers now, because the previous runner process may have granted the lease a moment ago.
         termBegin = now
         steppedAt = now
         grantedAt = now
@@ -67,7 +68,7 @@ package struct Lease: Sendable {
         requestsAt = now
     }
 
-    /// When `advance` is due.
+    /// The time at which `advance` must be called next.
     package var next: MonotonicTime { isHome ? requestsAt : steppedAt + Limits.leaseRenewalInterval }
 
     package var status: LeaseStatus {
@@ -79,17 +80,17 @@ package struct Lease: Sendable {
 
     private var isHome: Bool { term.holder == host && record.admits(term) }
 
-    /// - Returns: messages for all other hosts.
+    /// Runs the lease's timers, and returns the messages to send to all other hosts.
     package mutating func advance(_ facts: Facts, at now: MonotonicTime) -> [LeaseMessage] {
         follow(facts, at: now)
         var requests: [LeaseMessage] = []
-        // A host that is its own majority gets through several rounds at once.
+        // Loop, because a host that is a majority by itself completes several rounds in one call.
         while isHome, requestsAt <= now {
             let isNew = now - termBegin < Limits.leaseWaitDuration * 2
             let request = LeaseMessage(
                 kind: deadline != nil || isNew ? .request : .lateRequest, sender: host, origin: record.origin,
                 term: term, voters: record.voters, run: run, time: now)
-            // A move waits for the first lease of a term.
+            // Retry quickly at the start of a term, because a workload's move is waiting for the first lease.
             let isUrgent = deadline == nil && now - termBegin < Limits.leaseRenewalInterval
             requestsAt = now + Limits.leaseRenewalInterval / (isUrgent ? 20 : deadline == nil ? 2 : 1)
             requests = [request]
@@ -98,7 +99,7 @@ package struct Lease: Sendable {
         return requests
     }
 
-    /// - Returns: messages for all other hosts.
+    /// Handles a lease message, and returns the messages to send to all other hosts.
     package mutating func receive(_ message: LeaseMessage, _ facts: Facts, at now: MonotonicTime)
         -> [LeaseMessage]
     {
@@ -110,7 +111,7 @@ package struct Lease: Sendable {
         follow(facts, at: now)
         switch message.kind {
         case .request, .lateRequest:
-            // The former holder answers in any case, which spares the voters their wait.
+            // The previous holder answers even if it isn't a voter, so that the voters needn't wait for its lease to expire.
             guard message.voters.hosts.contains(host) || record.promise.holder == host else { return [] }
             var answer = message
             answer.kind = vote(on: message, facts, at: now) ? .grant : .refusal
@@ -133,7 +134,8 @@ package struct Lease: Sendable {
     }
 
     private mutating func follow(_ facts: Facts, at now: MonotonicTime) {
-        // A host that has slept, or hears no majority, can't tell whether the holder works.
+        // Restart the silence timer if this host was suspended or can't reach a majority, because it can't tell whether the
+        // holder is working.
         let isDeaf = !record.voters.hasQuorum(facts.living.union([host]), without: facts.off)
         if isDeaf || now - steppedAt > Limits.leaseRenewalInterval * 3 { quietSince = now }
         steppedAt = now
@@ -147,7 +149,7 @@ package struct Lease: Sendable {
         if !isHome || deadline.map({ $0 <= now }) == true { deadline = nil }
     }
 
-    // MARK: The voter
+    // MARK: Voting
 
     private mutating func vote(on request: LeaseMessage, _ facts: Facts, at now: MonotonicTime) -> Bool {
         guard request.term == term, request.sender == term.holder else { return false }
@@ -165,7 +167,7 @@ package struct Lease: Sendable {
         return true
     }
 
-    // MARK: The holder
+    // MARK: Holding the lease
 
     private mutating func count(
         _ voter: String, grantOf time: MonotonicTime, _ facts: Facts, at now: MonotonicTime
@@ -191,8 +193,9 @@ package struct Lease: Sendable {
         requestsAt = now
     }
 
-    /// The next step towards three or five voters that answer. With fewer than three hosts the home votes alone, since either of
-    /// two voters would stop the service by its absence. The home also votes alone rather than depend on a witness.
+    /// Returns the voters after the next step towards three or five responsive voters. With fewer than three hosts the home host
+    /// votes alone, because with two voters the absence of either would stop the service. It also votes alone rather than depend
+    /// on a witness.
     ///
     /// - Parameter granting: the voters that have granted the last confirmed request.
     private func nextVoters(_ facts: Facts, granting: Set<String>) -> [String] {
@@ -212,14 +215,16 @@ package struct Lease: Sendable {
         }
 
         let missing: String? = wanted.first { !present.contains($0) }
-        // A home that votes alone can't gain a second voter without depending on it.
+        // Add a voter only if the granting voters remain a majority, except for a sole voter, which can't gain a second without
+        // depending on it.
         if let missing, present.count == 1 || keepsMajority(present + [missing]) {
             return (present + [missing]).sorted()
         }
-        // Silent voters leave first. A voter that answers stays until its replacement has joined.
+        // Remove unresponsive voters first. A responsive voter stays until its replacement has joined.
         let removable: [String] = missing == nil ? runners + witnesses + silent : silent
         let surplus: String? = removable.last { present.contains($0) && !wanted.contains($0) }
-        // A home that is cut off must not drop a voter by grants from before the cut. That voter may confirm a takeover.
+        // A partitioned holder must not remove a voter on the basis of grants from before the partition, because that voter may
+        // confirm a takeover.
         guard let surplus, !silent.contains(where: granting.contains) else { return present }
         let remaining: [String] = present.filter { $0 != surplus }
         return keepsMajority(remaining) ? remaining : present
@@ -227,13 +232,14 @@ package struct Lease: Sendable {
 }
 
 extension LeaseVoters {
-    /// The voters that count. Once a person has declared all of them off, the holder votes alone.
+    /// Returns the voters that aren't declared powered off. If all of them are, the holder votes alone.
     package func counted(without off: Set<String>, holder: String) -> [String] {
         let left = hosts.filter { !off.contains($0) }
         return left.isEmpty ? [holder] : left
     }
 
-    /// The number of votes that a lease needs: a majority of all voters, or all that aren't off if those are fewer.
+    /// Returns the number of votes that a lease needs: a majority of all voters, or all that aren't declared powered off if those
+    /// are fewer.
     ///
     /// A majority of only the remaining voters could exclude the last one that knows of a later term.
     func quorum(without off: Set<String>) -> Int {
@@ -248,6 +254,7 @@ extension LeaseVoters {
 extension Limits {
     package static let leaseRenewalInterval = MonotonicTime.Duration.seconds(1)
     package static let leaseDuration = MonotonicTime.Duration.milliseconds(4_500)
-    /// The margin over `leaseDuration` covers clocks of different speeds, and the time that killed programs take to end.
+    /// How long a voter waits after a grant before it grants to another host. The margin over `leaseDuration` covers clock drift,
+    /// and the time that killed programs take to exit.
     package static let leaseWaitDuration = MonotonicTime.Duration.seconds(8)
 }

@@ -3,10 +3,10 @@
 import Primitives
 import Workloads
 
-/// A home with the epoch of its order.
+/// A term of a failover lease: the home host that holds it, and the epoch of the deployment order that named that host.
 package struct LeaseTerm: Hashable, Sendable {
     package var epoch: UInt64
-    /// Empty before the first term.
+    /// The name of the host that holds the lease, or empty before the first term.
     package var holder: String
 
     package init(epoch: UInt64, holder: String) {
@@ -16,17 +16,17 @@ package struct LeaseTerm: Hashable, Sendable {
 
     package static let none = LeaseTerm(epoch: 0, holder: "")
 
-    /// Whether the other term is this one, or may follow it.
+    /// Returns whether `other` is this term or may succeed it.
     package func admits(_ other: LeaseTerm) -> Bool { holder.isEmpty || other.epoch > epoch || other == self }
 }
 
 /// The hosts whose majority grants a lease.
 package struct LeaseVoters: Hashable, Sendable {
-    /// Sorted.
+    /// The names of the voting hosts, sorted.
     package var hosts: [String]
     /// The last term that these voters have confirmed. Its holder has the newest data.
     package var term = LeaseTerm.none
-    /// Rises with each change.
+    /// A number that increases with each change of the voters.
     package var version: UInt64 = 0
 
     package func isNewer(than other: LeaseVoters) -> Bool {
@@ -46,7 +46,7 @@ package struct LeaseRecord: Hashable, Sendable {
         voters = LeaseVoters(hosts: [origin.host])
     }
 
-    /// Whether this host may ever vote for the term.
+    /// Returns whether this host may ever vote for `term`.
     package func admits(_ term: LeaseTerm) -> Bool { promise.admits(term) && voters.term.admits(term) }
 }
 
@@ -54,7 +54,7 @@ package struct LeaseStatus: Hashable, Sendable {
     package var record: LeaseRecord
     /// Whether this host holds the lease.
     package var isHeld = false
-    /// The term whose holder this host has missed for `Limits.leaseWaitDuration`.
+    /// The term whose holder this host hasn't heard from for `Limits.leaseWaitDuration`, if any.
     package var lapsed: LeaseTerm?
 
     package init(_ record: LeaseRecord) { self.record = record }
@@ -63,7 +63,7 @@ package struct LeaseStatus: Hashable, Sendable {
 package struct LeaseMessage: Hashable, Sendable {
     package enum Kind: UInt64, Sendable {
         case request = 0
-        /// A request by a home that has been without its lease for a while. It doesn't put off a takeover.
+        /// A request from a home host that has been without its lease for a while. Unlike `request`, it doesn't postpone a takeover.
         case lateRequest = 1
         case grant = 2
         case refusal = 3
@@ -73,11 +73,11 @@ package struct LeaseMessage: Hashable, Sendable {
     package var sender: String
     package var origin: LeaseOrigin
     package var term: LeaseTerm
-    /// The newest voters that the sender knows.
+    /// The newest set of voters that the sender knows.
     package var voters: LeaseVoters
-    /// Tells the holder's runner from its predecessors. Answers repeat it.
+    /// The ID of the holder's runner process, which distinguishes it from its predecessors. Answers echo it.
     package var run: UInt64
-    /// When the request was sent, by the holder's clock. Answers repeat it.
+    /// The time at which the request was sent, by the holder's clock. Answers echo it.
     package var time: MonotonicTime
 }
 

@@ -1,22 +1,24 @@
-// The state of a lease by the statuses of the hosts that answer, and whether it calls for a new order. Pure.
+// Derives the state of a failover lease from the statuses of the live hosts, and whether it needs a new deployment order.
+// Performs no I/O.
 
 import Workloads
 
 package struct LeaseView: Sendable {
     package enum Verdict: Hashable, Sendable {
-        /// The home holds the lease, or is about to get it.
+        /// The home host holds the lease, or is about to get it.
         case sound
-        /// Too few voters answer for any host to get the lease.
+        /// Too few voters are responding for any host to get the lease.
         case noMajority
-        /// A majority has missed the home for so long that its lease is over. Another host may take over.
+        /// A majority hasn't heard from the home host for so long that its lease has expired. Another host may take over.
         case lapsed
-        /// The order was written without knowledge of a later term, and voters refuse it. This host has the newest data.
+        /// The deployment order was written without knowledge of a later term, so voters reject it. `home` is the host with the
+        /// newest data.
         case stale(home: String)
     }
 
-    /// The newest voters that any of the hosts knows.
+    /// The newest set of voters that any of the hosts knows.
     package let voters: LeaseVoters
-    /// The voters that answer.
+    /// The voters that are responding.
     package let answering: [String]
     package let isHeld: Bool
     package let verdict: Verdict
@@ -24,9 +26,9 @@ package struct LeaseView: Sendable {
     package let epoch: UInt64
 
     /// - Parameters:
-    ///   - term: by the order.
-    ///   - living: the status of the lease on each host that answers.
-    ///   - off: hosts that a person has declared off.
+    ///   - term: the term according to the deployment order.
+    ///   - living: the status of the lease on each responding host.
+    ///   - off: the hosts that an operator has declared powered off.
     package init(_ origin: LeaseOrigin, term: LeaseTerm, living: [String: LeaseStatus], off: Set<String>) {
         let statuses = living.filter { $0.value.record.origin == origin }
         let records = statuses.values.map(\.record)

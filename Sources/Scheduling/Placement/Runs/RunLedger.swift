@@ -1,11 +1,11 @@
-// The domain's memory of the jobs that have run. Pure.
+// The domain's record of the jobs that have run. Performs no I/O.
 //
 // Theory of operation
 //
-//   The placer knows nothing of it, and gives a job's slot to another host whenever the last one has left. That host asks its
-//   ledger first, and shows a recorded run as ended without starting it. Each host takes the latest record of each slot from all
-//   statuses, and repeats it in its own. So a record outlives the host that made it. Another run, as after `mesh restart`, has
-//   another id, and the records of the former one are dropped.
+//   The scheduler doesn't know this record, and assigns a job's instance to another host whenever the previous host has left.
+//   That host checks its ledger first, and shows a recorded run as finished without starting it. Each host takes the latest
+//   record of each instance from all host statuses, and republishes it in its own. So a record outlives the host that created it.
+//   A new run, as after `mesh restart`, has a different ID, and the records of the previous run are dropped.
 
 import Identity
 import Primitives
@@ -13,12 +13,13 @@ import Workloads
 
 package struct RunLedger: Sendable {
     package private(set) var records: [Slot: RunRecord]
-    /// The run that each standing order asks for.
+    /// The ID of the run that each workload's current deployment order requests.
     private var runs: [WorkloadName: UInt64] = [:]
 
     package init(_ records: [Slot: RunRecord] = [:]) { self.records = records }
 
-    /// - Parameter run: nil where the workload is removed, or is no job.
+    /// Sets the run that a workload's order requests, and drops the records of other runs. `run` is nil if the workload was
+    /// removed or isn't a job.
     package mutating func follow(_ run: UInt64?, of name: WorkloadName) {
         guard runs[name] != run || run == nil else { return }
         runs[name] = run
@@ -31,14 +32,14 @@ package struct RunLedger: Sendable {
         }
     }
 
-    /// Nil unless the record is of the run that the order asks for.
+    /// The record of an instance, or nil unless it belongs to the run that the deployment order requests.
     package subscript(slot: Slot) -> RunRecord? {
         records[slot].flatMap { $0.run == runs[slot.workload] ? $0 : nil }
     }
 
     /// Records the state of an instance on this host.
     ///
-    /// - Parameter time: nil keeps that of the record, if there is one.
+    /// - Parameter time: the run's time, or nil to keep the time of the existing record, if there is one.
     package mutating func note(
         _ state: RunRecord.State, failures: UInt32 = 0, time: WallTime? = nil, of slot: Slot, on host: String,
         at now: WallTime

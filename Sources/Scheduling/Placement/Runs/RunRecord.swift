@@ -1,34 +1,35 @@
-// The last run of a job's instance, as every host stores and repeats it in its status.
+// The last run of a job's instance, which every host stores and republishes in its status.
 
 import Primitives
 import Workloads
 
 package struct RunRecord: Hashable, Sendable {
     package enum State: Hashable, Sendable {
-        /// The run may start on any host: it is to be tried again, mesh has interrupted it, or it follows a schedule.
+        /// The run may start on any host, because it is to be retried, mesh has interrupted it, or it follows a schedule.
         case open
-        /// The program runs, or ran when its host was lost.
+        /// The program is running, or was running when its host was lost.
         case begun
         case exited(code: Int32)
         case killed(signal: Int32)
-        /// The job's deadline has ended the run.
+        /// The run was stopped at the job's deadline.
         case expired
 
         package var isOver: Bool { self != .open && self != .begun }
     }
 
-    /// See `WorkloadSpec.runID`.
+    /// The ID of the run; see `WorkloadSpec.runID`.
     package let run: UInt64
-    /// Rises with each change.
+    /// A revision number that increases with each change of the record.
     let number: UInt64
     package let host: String
     package let state: State
-    /// The tries that have failed.
+    /// The number of failed attempts.
     package let failures: UInt32
-    /// When its first try began; under a schedule, the last time that was followed.
+    /// When the first attempt began or, for a scheduled job, the last scheduled time that was acted on.
     package let time: WallTime
 
-    /// An end is final, so it wins over the record of a host that hasn't heard of it.
+    /// Returns whether this record replaces `other`. A finished state is final, so it wins over the record of a host that doesn't
+    /// know of it yet.
     func supersedes(_ other: RunRecord) -> Bool {
         (state.isOver ? 1 : 0, number, host) > (other.state.isOver ? 1 : 0, other.number, other.host)
     }
@@ -64,7 +65,7 @@ extension [Slot: RunRecord] {
                 case 2: .exited(code: try row.bitPattern(5))
                 case 3: .killed(signal: try row.bitPattern(5))
                 case 4: .expired
-                // A later release's state is no licence to run it again.
+                // Treat an unknown state from a later release as started, so that the job isn't run again.
                 default: .begun
                 }
             self[try Slot(row.item(0))] = try RunRecord(

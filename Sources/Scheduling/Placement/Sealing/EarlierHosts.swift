@@ -1,21 +1,22 @@
-// Hosts of the release before sealed orders, and the workloads whose orders go in plain text for their sake.
+// Tracks the hosts whose release predates encrypted orders, and the workloads whose orders must be in plain text for them.
 //
-// A host's status is unsigned, so it can only narrow this. The reason for plain text is always signed: the host's own
-// announcement, and the names in its issuer's certificate. A host that pretends to be old so uncovers only what it may read.
+// A host's status is unsigned, so it can only reduce that set. The justification for plain text is always signed: the host's own
+// announcement, and the names in its issuer's certificate. So a host that pretends to be old exposes only what it may read
+// anyway.
 
 import Identity
 import Primitives
 
 package struct EarlierHosts: Hashable, Sendable {
-    /// Each host whose status is of that release, with the names that it has proved it may run.
+    /// For each host whose status is from a release without encrypted orders, the workload names that it has proved it may run.
     package private(set) var names: [String: [IdentityPattern]] = [:]
     private var living: Set<String> = []
-    /// This host's node is of that release, and doesn't tell what other hosts may run.
+    /// Whether this host's node process is from a release without encrypted orders, which doesn't report what other hosts may run.
     package private(set) var hasEarlierNode = false
 
     package init() {}
 
-    /// - Parameter known: as this host's node has verified them.
+    /// - Parameter known: the hosts as this host's node process has verified them.
     package init(_ others: [(hostStatus: HostStatus, isAlive: Bool)], known: [String: KnownHost], own: String)
     {
         hasEarlierNode = known[own]?.readsSealedOrders == false
@@ -28,17 +29,18 @@ package struct EarlierHosts: Hashable, Sendable {
         }
     }
 
-    /// Whether its orders are to be written in plain text.
+    /// Returns whether the workload's deployment orders must be written in plain text.
     package func needPlainText(of name: WorkloadName) -> Bool {
         IdentityPattern.meshOwn.matches(name) || living.contains { mayRun($0, name) }
     }
 
-    /// Whether plain text that is in the store already stays there, since a silent host may come back.
+    /// Returns whether the workload's orders that are already in plain text must stay so, because an unresponsive old host may
+    /// come back.
     func keepPlainText(of name: WorkloadName) -> Bool {
         IdentityPattern.meshOwn.matches(name) || names.keys.contains { mayRun($0, name) }
     }
 
-    /// Whether a host doesn't hear of a workload's orders. It neither gets instances then, nor finds places for them.
+    /// Returns whether `host` can't read the workload's orders. Such a host neither runs its instances nor coordinates their placement.
     package func isUnaware(_ host: String, of name: WorkloadName) -> Bool {
         names[host] != nil && !keepPlainText(of: name)
     }

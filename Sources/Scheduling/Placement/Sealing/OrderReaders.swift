@@ -1,21 +1,22 @@
-// The keys for which orders are sealed. Each host publishes one in the domain's store, signed by its issuer's key, and a second
-// one by its operator's key where that covers further names. The certificate beside it says which workloads' orders it may read.
+// The public keys to which deployment orders are encrypted. Each host publishes one in the domain's store, signed by its issuer's
+// key, and a second one signed by its operator key if that covers more names. The attached certificate says which workloads'
+// orders the key may read.
 //
 //     [ [X25519 key, signature], certificate ]
 //
-// Any host can write into the store, so a record counts by its signature alone.
+// Any host can write to the store, so a record is trusted only by its signature.
 
 import Identity
 import Orders
 import Primitives
 import Workloads
 
-/// A reader key of this host.
+/// A key with which this host decrypts deployment orders.
 package struct ReaderKey: Sendable {
     package let certificate: Certificate
     let seal: SealKey
     let record: [UInt8]
-    /// Signs outlines; nil for an issuer's key, which isn't kept.
+    /// The key that signs redacted orders (outlines). Nil for an issuer's key, which isn't retained.
     let signer: SigningKeyPair?
 
     package init?(_ key: SigningKeyPair, _ certificate: Certificate) {
@@ -36,15 +37,15 @@ package struct OrderReaders: Sendable {
 
     package static let keyPrefix = "reader:"
 
-    /// Verified, by their keys in the store.
+    /// The verified readers, by their keys in the store.
     private(set) var readers: [String: Reader] = [:]
-    /// The records as received. A record can come before the trust bundle that has its root.
+    /// The raw records as received, retained because a record can arrive before the trust bundle that has its root.
     private var heard: [String: [UInt8]] = [:]
     private var heardBytes = 0
 
     static func key(of certificate: Certificate) -> String { keyPrefix + certificate.signingKey.keyID.hex }
 
-    /// A record that counts yields only to one with a certificate that is no older.
+    /// Processes a reader record from the store. A verified record is replaced only by a verified one whose certificate is no older.
     mutating func hear(_ bytes: [UInt8], under key: String, _ trust: OrderTrust, at now: WallTime) {
         guard heard[key] != bytes, bytes.count <= 2 * Limits.certificateBytesMaximum else { return }
         let reader = OrderReaders.verified(bytes, under: key, trust, at: now)
@@ -57,13 +58,13 @@ package struct OrderReaders: Sendable {
         readers[key] = reader
     }
 
-    /// Follows revocations, new roots, and the ends of certificates.
+    /// Verifies all records again after a change of revocations or roots, or when a certificate has expired.
     mutating func review(_ trust: OrderTrust, isNew: Bool, at now: WallTime) {
         guard isNew || readers.values.contains(where: { $0.certificate.notAfter <= now }) else { return }
         for (key, bytes) in heard { readers[key] = OrderReaders.verified(bytes, under: key, trust, at: now) }
     }
 
-    /// - Parameter name: nil for data of no workload, which only readers of everything get.
+    /// Returns the readers that may read the orders of workload `name`. If `name` is nil, returns only those that may read everything.
     func of(_ name: WorkloadName?) -> [Reader] {
         readers.values.filter { reader in
             name.map(reader.certificate.covers) ?? reader.certificate.contents.names.contains(.everything)
@@ -84,7 +85,7 @@ package struct OrderReaders: Sendable {
 extension Certificate {
     func covers(_ name: WorkloadName) -> Bool { contents.names.contains { $0.matches(name) } }
 
-    /// For the domain's store.
+    /// Returns a record for the domain's store: `body` signed by `key`, with this certificate attached.
     func record(_ body: [UInt8], context: SignedBytes.Context, signedBy key: SigningKeyPair) -> [UInt8] {
         let signed = SignedBytes(body: body, context: context, signedBy: key)
         return CBOR.array([.bytes(signed.encoded()), .bytes(encoded)]).encoded()
@@ -98,7 +99,7 @@ extension OrderTrust {
             && bundle.root(of: certificate) != nil
     }
 
-    /// Nil unless the record is signed by a key that the domain trusts.
+    /// Returns a signed record's body and certificate, or nil unless it is signed by a key that the domain trusts.
     func record(_ bytes: [UInt8], context: SignedBytes.Context, at now: WallTime)
         -> (body: [UInt8], certificate: Certificate)?
     {
@@ -112,6 +113,6 @@ extension OrderTrust {
 }
 
 extension Limits {
-    /// Beyond this size, records that don't verify aren't kept for later.
+    /// The total size of reader records beyond which unverified ones aren't retained for later.
     static let readerRecordsBytesMaximum = 1 << 20
 }

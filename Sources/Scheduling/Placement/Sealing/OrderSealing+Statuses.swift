@@ -1,18 +1,18 @@
-// A host's status lies on every host, too. The texts in it that may quote a program or a password are taken out, and sealed for
-// the readers of that workload's orders, who put them back.
+// A host's status is also stored on every host. Its texts that may quote a program or a password are removed, and encrypted for
+// the readers of that workload's orders, which restore them.
 
 import Identity
 import Primitives
 
 extension OrderSealing {
-    /// The status's key for sealed texts: a seal for each workload, of `[ [the text's number, text] ]`. Passed over by hosts that
-    /// don't know it.
+    /// The status's CBOR key for encrypted texts: one seal per workload, containing `[ [the text's number, text] ]`. Hosts that
+    /// don't know the key ignore it.
     private static let textsKey: UInt64 = 182
-    /// The most seals opened in one status. The texts of further ones stay sealed.
+    /// The maximum number of seals that are decrypted in one status. The texts in further seals stay encrypted.
     private static let sealsMaximum = 256
     private static let placeholder = "the reason is sealed"
 
-    /// - Parameter owner: the workload that has a volume.
+    /// Encodes a host status with its private texts encrypted. `owner` returns the workload that a volume belongs to.
     package func seal(status: HostStatus, owner: (String) -> WorkloadName?) -> [UInt8] {
         var (status, number) = (status, UInt64(0))
         var texts: [WorkloadName?: [CBOR]] = [:]
@@ -30,7 +30,7 @@ extension OrderSealing {
         return fields.item.encoded()
     }
 
-    /// Nil where it can't be read.
+    /// Decodes a host status, and decrypts the private texts that this host may read. Returns nil if the status is unreadable.
     package func open(status bytes: [UInt8]) -> HostStatus? {
         guard var status = try? HostStatus(canonical: bytes) else { return nil }
         var (texts, number): ([UInt64: String]?, UInt64) = (nil, 0)

@@ -1,15 +1,16 @@
-// Orders on their way between a host and the domain's store, which every host has.
+// Encrypts and decrypts deployment orders as they pass between a host and the domain's store, which every host has.
 //
 // Theory of operation
 //
-//     [ outline with its signature, certificate, seal ]     the first two are empty where no operator's key was at hand
+//     [ outline with its signature, certificate, seal ]     the first two are empty if no operator key was available
 //
-//   The seal holds the whole signed order. A host that can open it follows and keeps that order, as if it had come in plain text.
-//   Other hosts follow the outline (`WorkloadSpec.outline`), which is enough to place the workload and to open its ports.
+//   The seal is the whole signed order, encrypted. A host that can decrypt it follows and stores that order, as if it had arrived
+//   in plain text. Other hosts follow the outline (`WorkloadSpec.outline`), a redacted spec that suffices to place the workload
+//   and open its ports.
 //
-//   So any reader can seal an order again for a host that has joined, or write it in plain text for one of an earlier release,
-//   and the order stays the same. Readers compare the store with the keys that they know, and take turns by their names: mostly
-//   the first one has mended it before the second one's turn.
+//   So any reader can encrypt an order again for a host that has joined, or write it in plain text for a host of an earlier
+//   release, without changing the order. Readers compare the store with the keys that they know, and take turns in the order of
+//   their names. Usually the first has repaired an entry before the second one's turn.
 
 import Identity
 import Orders
@@ -17,47 +18,47 @@ import Primitives
 import Workloads
 
 package struct OrderSealing {
-    /// The store's last value under a key, without its content.
+    /// Metadata about the store's latest value for a key, without the value's content.
     private struct Stored {
-        /// The time of the value's order, or else of its outline.
+        /// The issue time of the stored order or, if it can't be decrypted, of its redacted outline.
         var issuedAt: WallTime?
-        /// Nil for plain text.
+        /// The hashes of the keys to which the order is encrypted, or nil if it is in plain text.
         var hints: Set<[UInt8]>?
         var isReadable = true
-        /// Verified.
+        /// The version and encoding of the redacted order (outline), if it has been verified.
         var outline: (version: UInt64, parts: [CBOR])?
     }
 
     package var earlier = EarlierHosts() { didSet { if earlier != oldValue { isOutdated = true } } }
-    /// When `repairs` is due though nothing has changed.
+    /// The time at which `repairs` must be called again even if nothing has changed.
     package private(set) var next: MonotonicTime?
 
     private let sealer: Sealer
     private var own: [ReaderKey] = []
-    /// The operator's keys in `own` that the domain trusts.
+    /// The operator keys in `own` that the domain trusts.
     private var signers: [ReaderKey] = []
     private var readers = OrderReaders()
     private var trust: OrderTrust?
     private var stored: [String: Stored] = [:]
     private var records: [String: [UInt8]] = [:]
-    /// When it is this host's turn to rewrite a key, and before when it doesn't do so again.
+    /// For each key, when it is this host's turn to rewrite it, and the earliest time at which it may rewrite it again.
     private var turns: [String: MonotonicTime] = [:]
     private var pauses: [String: MonotonicTime] = [:]
-    /// Keys that may need a repair; all of them while it is outdated.
+    /// The keys whose stored orders may need to be encrypted again. While `isOutdated` is set, all keys are checked.
     private var doubts: Set<String> = []
     private var isOutdated = false
 
     /// - Parameter seed: 32 random bytes.
     package init(seed: [UInt8]) { sealer = Sealer(seed: seed) }
 
-    /// Nil for keys of anything but a workload's order, or former order.
+    /// Returns the workload whose current or previous order is stored under `key`, or nil for any other key.
     package static func workload(of key: String) -> WorkloadName? {
         let parts = key.dropping(prefix: PlacementOrder.formerPrefix).split(separator: "/")
         guard parts.count == 3, parts[0] == PlacementOrder.keyPrefix + "run" else { return nil }
         return try? WorkloadName(namespace: String(parts[1]), name: String(parts[2]))
     }
 
-    /// All of the store is about to be read.
+    /// Discards the cached view of the store, because the whole store is about to be read again.
     package mutating func enterStore() {
         stored = [:]
         records = [:]
@@ -68,10 +69,10 @@ package struct OrderSealing {
 
     package func mayRead(_ name: WorkloadName) -> Bool { own.contains { $0.certificate.covers(name) } }
 
-    /// Changes whenever the readers of something do.
+    /// The certificates of all verified readers. The set changes whenever the readers of any workload do.
     package var readerKeys: Set<Certificate> { Set(readers.readers.values.map(\.certificate)) }
 
-    /// Takes this host's keys, the issuer's first, and the trust of this moment.
+    /// Sets this host's decryption keys, with the issuer's first, and the current trust bundle and revocations.
     package mutating func use(_ keys: [ReaderKey], _ trust: OrderTrust, at now: WallTime) {
         let isNew = trust != self.trust
         let before = readers.readers
@@ -93,7 +94,7 @@ package struct OrderSealing {
         if readers.readers != before { isOutdated = true }
     }
 
-    /// A host that may run everything needs no second record.
+    /// The keys that this host publishes. A host whose issuer covers all workloads needs no second record.
     private var published: [ReaderKey] {
         own.first?.certificate.contents.names.contains(.everything) == true ? [own[0]] : own
     }
@@ -104,7 +105,7 @@ package struct OrderSealing {
         isOutdated = true
     }
 
-    /// This host's records that the store lacks.
+    /// Returns this host's reader records that the store lacks, and marks them as written.
     package mutating func takeRecords() -> [(key: String, value: [UInt8])] {
         published.compactMap { own in
             let key = OrderReaders.key(of: own.certificate)
@@ -112,7 +113,7 @@ package struct OrderSealing {
         }
     }
 
-    /// Seals content for the keys that may read a workload's orders.
+    /// Encrypts content to the keys that may read a workload's orders.
     func seal(_ content: [UInt8], about name: WorkloadName?) -> [UInt8] {
         sealer.seal(content, for: readers.of(name).map(\.key))
     }
@@ -121,9 +122,10 @@ package struct OrderSealing {
 
     // MARK: Orders
 
-    /// The store's value, as this host is to judge it: the order in its seal, or else the value itself.
+    /// Returns the bytes that this host should verify for a store value: the decrypted order if possible, and otherwise the value
+    /// itself.
     ///
-    /// - Returns: nil where it has neither a seal for this host nor an outline.
+    /// - Returns: nil if the value is neither encrypted for this host nor has a redacted outline.
     package mutating func open(_ value: [UInt8], under key: String) -> [UInt8]? {
         doubt(key)
         guard let fields = try? CBORFields(array: CBOR(canonical: value)), let seal = fields[2]?.asBytes
@@ -141,12 +143,13 @@ package struct OrderSealing {
         if let outline, outline.key == (order ?? outline).key, outline.issuedAt == entry.issuedAt {
             entry.outline = (outline.version, Array(fields.elements[..<2]))
         }
-        // An order of a later release is left to the hosts that understand it.
+        // Don't track an order that decrypts but can't be decoded. It is from a later release, and is left to the hosts that
+        // understand it.
         stored[key] = bytes != nil && order == nil ? nil : entry
         return bytes ?? (fields[0] == .bytes([]) ? nil : value)
     }
 
-    /// An order that this host holds, as the store is to have it.
+    /// Returns the form in which an order is written to the store: encrypted, unless it has no spec or older hosts need plain text.
     package mutating func seal(_ bytes: [UInt8], under key: String) -> [UInt8] {
         guard let order = PlacementOrder(accepted: bytes), let spec = order.spec, !spec.isOutline,
             !earlier.needPlainText(of: spec.workload)
@@ -171,22 +174,22 @@ package struct OrderSealing {
         return outline.parts
     }
 
-    /// Nobody vouches for the order of a removed host.
+    /// Returns a key of this host that can sign the order's redacted outline. There is none for an order from a removed host.
     private func signer(of order: PlacementOrder, _ bytes: [UInt8]) -> ReaderKey? {
         guard let name = order.spec?.workload, trust?.hasEnded(keyOf: bytes) == false else { return nil }
         return signers.first { $0.certificate.covers(name) && order.issuedAt < $0.certificate.notAfter }
     }
 
-    // MARK: Repairs
+    // MARK: Repairing stored orders
 
-    /// Call it when this host holds another order under a key.
+    /// Marks a key to be checked for repair. Call this when this host's order for that key changes.
     package mutating func doubt(_ key: String) { doubts.insert(key) }
 
-    /// The keys whose orders this host is to write again now.
+    /// Returns the keys whose orders this host must write to the store again now.
     ///
     /// - Parameters:
-    ///   - held: the order that this host has under a key.
-    ///   - precedes: whether a host lives, and its turn comes before this one's.
+    ///   - held: returns the order that this host has for a key.
+    ///   - precedes: returns whether a host is alive and its turn comes before this host's.
     package mutating func repairs(
         held: (String) -> [UInt8]?, precedes: (String) -> Bool, at now: MonotonicTime
     ) -> [String] {
@@ -220,7 +223,7 @@ package struct OrderSealing {
                 !entry.isReadable || earlier.needPlainText(of: name)
                 || readers.of(name).contains { !hints.contains($0.hint) }
         }
-        // `OrderDisputes` chooses between two different orders.
+        // Repair only if the store has the same order as this host. Conflicts between different orders are resolved by `OrderDisputes`.
         guard isWrong || entry.hints != nil && entry.outline == nil, let held,
             let order = PlacementOrder(accepted: held), order.spec?.isOutline == false,
             entry.issuedAt ?? order.issuedAt == order.issuedAt
@@ -230,8 +233,8 @@ package struct OrderSealing {
 }
 
 extension Limits {
-    /// The interval between the turns of two hosts.
+    /// The interval between two hosts' turns to repair an encrypted order.
     static let sealTurnDuration = MonotonicTime.Duration.milliseconds(300)
-    /// The pause between two repairs of one key by one host, where hosts don't know the same.
+    /// The minimum interval between two repairs of one key by one host, for when hosts disagree about the readers.
     static let sealPauseDuration = MonotonicTime.Duration.seconds(1)
 }

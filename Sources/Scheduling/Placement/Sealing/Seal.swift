@@ -1,12 +1,12 @@
-// Data that lies on every host, and that only some can read: orders, programs' last output, and alert settings.
+// Encryption for data that is stored on every host but that only some may read: orders, programs' last output, and alert settings.
 //
 // Theory of operation
 //
 //   [ the sealer's X25519 key, number, [ a reader's hint + the content key, encrypted for it ], content, encrypted ]
 //
-//   A reader's X25519 key is derived from one of its signing keys, which also signs the record that publishes it. Each seal
-//   has a content key of its own. A sealer agrees on one key with each reader, and uses the seal's number as the nonce, so
-//   further seals cost no further X25519. A seal doesn't say who made it.
+//   A reader's X25519 key is derived from one of its signing keys, which also signs the record that publishes it. Each seal has
+//   its own content key. A sealer performs one key agreement per reader, and uses the seal's number as the nonce, so further
+//   seals need no X25519 operation. A seal doesn't identify its author.
 
 import Identity
 import Primitives
@@ -16,12 +16,12 @@ package struct SealKey: Sendable {
 
     package var publicKey: X25519PublicKey { pair.publicKey }
 
-    /// Signatures are deterministic, and this one never leaves the process.
+    /// Derives the key from a signature of a fixed string. Signatures are deterministic, and this one never leaves the process.
     package init(of key: SigningKeyPair) {
         pair = X25519KeyPair(secret: BLAKE2b.hash(key.sign(Array("mesh/1 key of a manager's seal".utf8))))
     }
 
-    /// Nil where it is damaged, or wasn't sealed for this reader.
+    /// Decrypts a seal. Returns nil if it is damaged or wasn't encrypted for this reader.
     package func open(_ bytes: [UInt8]) -> [UInt8]? {
         guard let fields = try? CBORFields(array: CBOR(canonical: bytes)), case let hint = publicKey.hint,
             let wrapped = fields.understood(2, as: \.asBytes).first(where: { $0.starts(with: hint) }),
@@ -35,21 +35,21 @@ package struct SealKey: Sendable {
             .open(nonce: 0, associatedData: [], ciphertext: sealed)
     }
 
-    /// The hints of the readers that a seal names.
+    /// Returns the hints (public key hashes) of the readers for which a seal is encrypted.
     static func hints(in bytes: [UInt8]) -> Set<[UInt8]> {
         guard let fields = try? CBORFields(array: CBOR(canonical: bytes), atLeast: 4) else { return [] }
         return Set(fields.understood(2, as: \.asBytes).map { Array($0.prefix(X25519PublicKey.hintBytes)) })
     }
 }
 
-/// A class, since a copy would use its numbers again.
+/// Encrypts data for a set of readers. This is a class, because a copy would reuse its nonces.
 package final class Sealer {
     private let seed: [UInt8]
     private let pair: X25519KeyPair
     private var number: UInt64 = 0
     private var ciphers: [X25519PublicKey: ChaChaPoly] = [:]
 
-    /// - Parameter seed: 32 random bytes that no other sealer gets.
+    /// - Parameter seed: 32 random bytes, which must not be used for any other `Sealer`.
     package init(seed: [UInt8]) {
         self.seed = seed
         pair = X25519KeyPair(secret: BLAKE2b.hash([], key: seed))
@@ -82,7 +82,7 @@ extension X25519PublicKey {
 }
 
 extension X25519KeyPair {
-    /// Nil for a key of small order.
+    /// Derives a cipher from the key agreement with `other`. Returns nil if `other` is a key of small order.
     func cipher(with other: X25519PublicKey, bound: [UInt8]) -> ChaChaPoly? {
         guard let shared = try? agree(with: other) else { return nil }
         let key = shared.withUnsafeBytes { BLAKE2b.hash(bound, key: Array($0)) }

@@ -1,10 +1,11 @@
-// The identity and the history of one volume's content. Pure.
+// The identity and history (lineage) of one volume's content. Performs no I/O.
 //
 // Theory of operation
 //
-//   A name identifies no data: a disk may be empty, or set back to an image. So a volume has a random id, and its home makes a
-//   new point for everything that it sends. The point's epoch and number decide which instance runs. The history decides which
-//   one may be overwritten: only an ancestor. Numbers alone can't tell that, since a disk that was set back catches up.
+//   A volume's name doesn't identify its data, because a disk may be empty or rolled back to an image. So a volume has a random
+//   ID, and its home host creates a new point (version) for everything that it sends. The point's epoch and number decide which
+//   copy of the volume is used. The history decides which copy may be overwritten: only an ancestor. Numbers alone can't
+//   establish that, because the numbers of a rolled-back disk catch up.
 
 import Primitives
 
@@ -36,10 +37,10 @@ package struct VolumeMarker: Hashable, Sendable {
 }
 
 package struct Lineage: Hashable, Sendable {
-    /// The points that another host may have.
+    /// The points (versions) of the volume that another host may have.
     package struct Holder: Hashable, Sendable {
         package var confirmed: VolumePoint?
-        /// The latest offers, of which any may have arrived without its answer.
+        /// The points most recently offered to the host. Any of them may have arrived even if no confirmation came back.
         package var offered: [VolumePoint] = []
 
         var points: [VolumePoint] { (confirmed.map { [$0] } ?? []) + offered }
@@ -56,10 +57,11 @@ package struct Lineage: Hashable, Sendable {
 
     package var marker: VolumeMarker { VolumeMarker(id: id, point: point) }
 
-    /// Whether this content is the other one, or has come from it by writes.
+    /// Returns whether this content equals `other`, or was derived from it by writes.
     package func descends(from other: Lineage) -> Bool {
         guard id == other.id else { return false }
-        // A snapshot's history may have later points: those of PostgreSQL's log, which goes on during a transfer.
+        // Require `other` to be lower, because a snapshot's history may include later points: those of PostgreSQL's log, which
+        // continues during a transfer.
         return point == other.point
             || other.point.isLower(than: point) && history.values.contains { $0.points.contains(other.point) }
     }
@@ -68,7 +70,7 @@ package struct Lineage: Hashable, Sendable {
         point = VolumePoint(epoch: max(epoch, point.epoch), number: point.number + 1, nonce: nonce)
     }
 
-    /// Notes an offer, which has to be on the disk before the offer leaves.
+    /// Records that a point is offered to `host`. The lineage must be saved to disk before the offer is sent.
     package mutating func offer(_ offered: VolumePoint, to host: String) {
         var holder: Holder = history[host] ?? Holder()
         holder.offered = Array((holder.offered + [offered]).suffix(Limits.lineageOffersMaximum))
@@ -80,7 +82,7 @@ package struct Lineage: Hashable, Sendable {
         }
     }
 
-    /// Notes that a host has the point on its disk.
+    /// Records that `host` has confirmed storing the point `held` on its disk.
     package mutating func confirm(_ held: VolumePoint, by host: String) {
         guard let holder = history[host], holder.confirmed?.isLower(than: held) != false else { return }
         history[host]?.confirmed = held
@@ -88,7 +90,8 @@ package struct Lineage: Hashable, Sendable {
 }
 
 extension Limits {
-    /// A holder whose point has left the history sets its copy aside.
+    /// The number of offers remembered per host. A host whose point has dropped out of the history sets its copy aside under
+    /// another name.
     package static let lineageOffersMaximum = 4
     package static let lineageHoldersMaximum = 16
 }
@@ -136,7 +139,7 @@ extension Lineage {
 extension [String: Lineage] {
     package var item: CBOR { .members(self) { $0.item } }
 
-    /// Empty where the field is missing, as in the messages of earlier releases.
+    /// Decodes the lineages in field `key`. The result is empty if the field is missing, as in messages of earlier releases.
     package init(_ fields: CBORFields, _ key: UInt64) throws(CBORError) {
         self = fields.has(key) ? try fields.members(key, "lineages") { try? Lineage($0) } : [:]
     }

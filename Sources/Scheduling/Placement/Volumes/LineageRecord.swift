@@ -1,19 +1,19 @@
-// A host's record of the identity of one of its volumes. It lies outside of the volumes' directory, which may be the disk that is
-// missing, and it outlives `mesh rm`. The host reports all its records in its status.
+// A host's record of the identity of one of its volumes. It is stored outside the volumes' directory, which may be on the disk
+// that is missing, and it survives `mesh rm`. The host reports all its records in its status.
 
 import Primitives
 
 package struct LineageRecord: Hashable, Sendable {
-    /// Why no program may start on the volume.
+    /// The reason why no program may start on the volume.
     package struct Hold: Hashable, Sendable {
         package enum Reason: String, Sendable {
-            /// The directory isn't there.
+            /// The volume's directory doesn't exist.
             case missing
-            /// The directory has no marker, or that of another volume.
+            /// The directory has no identity marker, or the marker of another volume.
             case foreign
-            /// The directory's marker is behind the record.
+            /// The directory's marker is older than the host's record.
             case older
-            /// The directory is empty, and had entries.
+            /// The directory is empty, although it used to have entries.
             case emptied
             /// Another host has writes that the directory lacks.
             case behind
@@ -24,7 +24,7 @@ package struct LineageRecord: Hashable, Sendable {
         }
 
         package let reason: Reason
-        /// The host that has the data, or newer data; empty where none is known.
+        /// The host that has the data, or newer data. Empty if no such host is known.
         package let host: String
 
         package init(_ reason: Reason, host: String = "") {
@@ -33,18 +33,19 @@ package struct LineageRecord: Hashable, Sendable {
         }
     }
 
-    /// Nil in a record that has only a hold.
+    /// The volume's identity and history, or nil if the record has only a `hold`.
     package var lineage: Lineage?
-    /// The point in the directory's marker; nil where it has none, as a single file never has.
+    /// The point (version) in the directory's marker, or nil if it has no marker. A volume that is a single file never has one.
     package var marked: VolumePoint?
-    /// False until the directory has existed. The first launch makes it.
+    /// Whether the volume's directory has ever existed. The first launch creates it.
     package var isMade = false
     package var hadEntries = false
-    /// Whether an empty directory is usual, since its own program has emptied it.
+    /// Whether an empty directory is normal for this volume, because its own program has emptied it before.
     package var isSpool = false
-    /// The user's directory that holds the data; empty where it lies in mesh's own.
+    /// The user's directory that holds the data, or empty if the data is in mesh's own directory.
     package var location = ""
-    /// Set from an adoption, a restore or an accept until the volume is in use: it replaces all instances up to this epoch.
+    /// The epoch up to which this data supersedes all other copies. Set by an adoption, a restore or an accept, and cleared once
+    /// the volume is in use.
     package var chosenOver: UInt64?
     /// Whether the data in use came from an adoption, a restore or an accept, and wasn't created here by an apply.
     package var wasChosen: Bool = false
@@ -54,7 +55,7 @@ package struct LineageRecord: Hashable, Sendable {
 
     package init() {}
 
-    /// `chosenOver` for a restore, whose lineage starts at point zero; nil for an adopted copy.
+    /// The value of `chosenOver` if the data was restored from a backup, whose lineage starts at point zero. Nil for an adopted copy.
     package var restoredOver: UInt64? { lineage?.point.number == 0 ? chosenOver : nil }
 
     package var item: CBOR {

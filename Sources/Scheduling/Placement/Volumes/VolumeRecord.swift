@@ -4,59 +4,61 @@
 import Primitives
 
 package struct VolumeRecord: Hashable, Sendable {
-    /// How the backups of a volume have gone. Times are in seconds since 1970, and 0 for never.
+    /// The status of a volume's backups. Times are in seconds since 1970, and 0 means never.
     package struct Backups: Hashable, Sendable {
         package var time: UInt64 = 0
-        /// When a former home made its last backup. The schedule doesn't count from then, so a new home makes one at once.
+        /// When a previous home host made its last backup. The schedule doesn't count from this time, so a new home host makes a
+        /// backup immediately.
         package var formerTime: UInt64 = 0
         /// The `key` of the volumes in the last backup, if those belong to several parts of a project; empty otherwise.
         package var jointKey: String = ""
         /// When a backup was last restored as a test.
         package var trialTime: UInt64 = 0
-        /// When this host found backups that another volume of the name has left. The schedule counts from then.
+        /// When this host found backups left by an earlier volume with the same name. The backup schedule counts from this time.
         package var foundTime: UInt64 = 0
         /// When the service was last started on a restored backup, and passed its checks.
         package var startTime: UInt64 = 0
         /// A hash of the backups' location and key.
         package var location = ""
-        /// The id of the repository that was found there; empty before that, and in records of earlier releases.
+        /// The ID of the backup repository at that location. Empty until it is found, and in records of earlier releases.
         package var repository = ""
-        /// Whether the trouble came after the backup was made. Another backup wouldn't help then.
+        /// Whether the error occurred after the backup itself had succeeded, in which case another backup wouldn't help.
         package var isMade = false
-        /// Why the last backup failed; empty where it didn't.
+        /// The reason why the last backup failed, or empty if it succeeded.
         package var trouble = ""
 
         package init() {}
     }
 
-    /// How a volume came from a copy, after its former home was lost. Both times are in milliseconds.
+    /// A record that a volume was created from a copy after its previous home host was lost. Both times are in milliseconds.
     package struct TakeoverNote: Hashable, Sendable {
         package let source: String
         package let time: UInt64
         package let copyAge: UInt64
     }
 
-    /// As `NAMESPACE/NAME`. A copy has all volumes that share a service, from one moment.
+    /// The volumes, as `NAMESPACE/NAME`. A copy contains all volumes that share a service, captured at the same moment.
     package var volumes: [String]
-    /// The epoch of the order by which the data was written. Data of a higher epoch is newer, whatever the clocks say.
+    /// The epoch of the deployment order under which the data was written. Data of a higher epoch is newer, regardless of clocks.
     package var epoch: UInt64
-    /// The host that a copy came from; empty for a volume.
+    /// The host that a copy came from, or empty if this record describes the volume itself.
     package var source = ""
-    /// The moment that a copy shows, in milliseconds since 1970 by its source's clock.
+    /// The time at which a copy was captured, in milliseconds since 1970 by the source host's clock.
     package var time: UInt64 = 0
     package var bytes: UInt64 = 0
     /// The workloads that write a copy's volumes, as `NAMESPACE/NAME`.
     package var workloads: [String] = []
-    /// Why a volume lacks copies; empty where it has all.
+    /// The reason why a volume lacks copies, or empty if it has all of them.
     package var trouble = ""
     package var backups = Backups()
-    /// The clocks of a copy's source and of its holder when it was offered, in milliseconds since 1970; 0 where unknown.
+    /// The clock readings of the source host and of this host when the copy was offered, in milliseconds since 1970. 0 if unknown.
     package var sourceClock: UInt64 = 0
     package var ownClock: UInt64 = 0
     package var takeover: TakeoverNote?
-    /// A copy's lineage of each volume with data; empty where an earlier release has sent it or holds it.
+    /// The lineage (history) of each volume with data in a copy. Empty if the sender or the holder runs an earlier release.
     package var lineages: [String: Lineage] = [:]
-    /// Whether a copy has the data of several services that share no volume. A database's log must not get ahead of the others.
+    /// Whether a copy has the data of several services that share no volume. If so, a database's log must not get ahead of the
+    /// other volumes.
     package var hasSeveralParts: Bool = false
 
     package init(volumes: [String], epoch: UInt64) {
@@ -66,9 +68,10 @@ package struct VolumeRecord: Hashable, Sendable {
 
     package var isCopy: Bool { !source.isEmpty }
 
-    /// The note for a volume that is made of this copy. Its age is true however far the two hosts' clocks are apart.
+    /// Returns the note for a volume that is created from this copy. The copy's age is corrected for the offset between the two
+    /// hosts' clocks.
     ///
-    /// - Parameter now: by the holder's clock, in milliseconds since 1970.
+    /// - Parameter now: the time by the clock of the host that holds the copy, in milliseconds since 1970.
     package func takeover(at now: UInt64) -> TakeoverNote {
         TakeoverNote(
             source: source, time: now, copyAge: max(now + sourceClock, time + ownClock) - time - ownClock)
@@ -142,7 +145,7 @@ extension VolumeRecord.Backups {
 }
 
 extension VolumeRecord.Backups {
-    /// The time from which the schedule counts. Nil where the last backup was made by a clock that was ahead.
+    /// Returns the time from which the backup schedule counts, or nil if the last backup is dated more than an hour in the future.
     package func since(at now: WallTime) -> WallTime? {
         let limit = UInt64(clamping: now.seconds) + 3_600
         return time > limit ? nil : WallTime(seconds: Int64(max(time, foundTime > limit ? 0 : foundTime)))

@@ -36,7 +36,7 @@ final class AlertDispatcher {
 
     func clearTroubles() { alerting.status.troubles = [] }
 
-    /// Cancels the timer and saves the state. A dismissed host calls this instead of `update`.
+    /// Cancels the timer and saves the state. Called instead of `update` on a host that is no longer part of its domain.
     func suspend() {
         alerting.next = nil
         alerting.save()
@@ -106,7 +106,8 @@ final class AlertDispatcher {
         guard channel.running == nil, channel.waitsUntil <= now,
             var message = alerting.status.ledger.next(for: receiver, view)
         else { return }
-        // If the receiver is reachable again, the hosts that seemed lost may be too.
+        // After an outage, only probe before reporting an unconfirmed host loss. If the receiver is reachable again, the hosts
+        // that seemed lost may be too.
         message.isProbe =
             channel.wasUnreachable && message.incident.suspectedRunnerStart != nil
             && message.incident.end == nil
@@ -169,6 +170,6 @@ final class AlertDispatcher {
 }
 
 extension Limits {
-    /// The pause after a delivery that couldn't be started.
+    /// The delay before retrying a delivery whose process couldn't be started.
     static let alertPauseMaximum = MonotonicTime.Duration.seconds(5)
 }

@@ -1,4 +1,4 @@
-// This host's copy of the alert settings and of the ledger, with their files, and the deliveries that run.
+// This host's copy of the alert settings and the alert ledger, their files, and the deliveries in progress.
 
 import Glibc
 import Placement
@@ -12,20 +12,20 @@ struct Alerting {
         var running: (process: pid_t, message: AlertMessage)?
         var failures: UInt64 = 0
         var waitsUntil = MonotonicTime(nanoseconds: 0)
-        /// The last try hasn't reached it, so this host may be the one that is cut off.
+        /// Whether the last attempt didn't reach the receiver, which suggests that this host may be the partitioned one.
         var wasUnreachable = false
     }
 
     private let paths: MeshPaths
     private(set) var settings = AlertSettings()
     var status: AlertStatus
-    /// Whether the other managers lack something of this host's.
+    /// Whether this host has changes that it hasn't yet published to the other managers.
     var isUnshared = true
-    /// The time of the settings that each other manager has.
+    /// The timestamp of the alert settings that each other manager has.
     private(set) var settingsTimes: [String: WallTime] = [:]
     var channels: [String: Channel] = [:]
     var view = DomainWatch()
-    /// When something is due by time alone; nil where nothing is.
+    /// The time of the next timer-driven update, or nil if none is needed.
     var next: MonotonicTime?
     private var saved: AlertStatus
     private var isUnsaved = false
@@ -42,7 +42,7 @@ struct Alerting {
         _ = readSettings()
     }
 
-    /// - Returns: whether `mesh apply` has written new ones.
+    /// Reloads the settings file, and returns whether `mesh apply` has written newer settings.
     mutating func readSettings() -> Bool {
         let found = ChangeStamp(paths.alertSettingsFile)
         guard found != stamp else { return false }
@@ -60,7 +60,7 @@ struct Alerting {
     private mutating func follow(_ new: AlertSettings) {
         settings = new
         isUnshared = true
-        // A corrected password is tried at once.
+        // Reset the backoff, so that a corrected password is tried immediately.
         channels = channels.filter { $0.value.running != nil }
         status.failures = [:]
     }
@@ -74,7 +74,7 @@ struct Alerting {
         isUnsaved = true
     }
 
-    /// On a full disk both stay in memory, and are tried again in the next round.
+    /// Saves the settings and the status. If the disk is full, both stay in memory, and the next call tries again.
     mutating func save() {
         status.settingsTime = settings.time
         guard isUnsaved || status != saved, (try? makeOwnDirectory(paths.alertsDirectory)) != nil else {

@@ -1,10 +1,10 @@
-// Messages between strong replicas: Raft's messages, in parts that fit a session, and clients' published messages.
+// Messages between strongly consistent replicas: Raft messages, split into parts that fit a session, and clients' published messages.
 //
 // Theory of operation
 //
-//   Messages of the core to one replica are put together, turn by turn. What fits no single part goes by the replica's lane
-//   (`GroupLane`). A replica of an earlier release has none: it gets its messages whole, one part after the other, and puts
-//   together 100 MiB at most.
+//   The Raft messages of one event loop turn are batched per replica. A message that doesn't fit in a single part goes through
+//   that replica's queue for large messages (`GroupLane`). A replica of an earlier release doesn't support that. It receives each
+//   message in consecutive parts, and reassembles at most 100 MiB.
 
 import Primitives
 
@@ -12,29 +12,31 @@ extension StrongReplica {
     /// The kinds of message, as given by the first byte. 2 is `StateReplica.Message.published`.
     enum Message {
         static let hello: UInt8 = 3
-        /// A part of the core's messages: 0, or 1 where more follows; the group's time in 8 bytes; the part.
+        /// A batch or part of Raft messages: one byte that is 1 if more follows and otherwise 0, the group's time (8 bytes), and
+        /// the data.
         static let part: UInt8 = 4
-        /// A replica is about to end; and the leader's answer, that the others do without it.
+        /// From a follower, a notice that it is about to exit. From the leader, the reply that it may do so.
         static let leaving: UInt8 = 5
         /// A piece of a large Raft message: flags (1: more follows, 2: first); its offset in the lane, in 8 bytes; the piece.
         /// Sent only to peers that accept pieces.
         static let piece: UInt8 = 6
-        /// Up to where the receiver has taken all pieces, in 8 bytes.
+        /// An acknowledgement of all pieces up to an offset (8 bytes).
         static let taken: UInt8 = 7
-        /// The milliseconds for which the leader has been running scripts, in 4 bytes; nothing once they have ended.
+        /// A notice of how long the leader has been running scripts, in milliseconds (4 bytes). The payload is empty once they
+        /// have finished.
         static let busy: UInt8 = 8
     }
 
-    // MARK: Hearing
+    // MARK: Receiving
 
-    /// A message of another replica, as its `send` gave it.
+    /// Handles a message that another replica has emitted with its `send` effect.
     package mutating func received(
         _ message: [UInt8], from instance: InstanceID, at now: Now, effects out: inout [Effect]
     ) {
         guard core != nil, let kind = message.first,
             let peerIndex = peers.firstIndex(where: { $0.instance == instance })
         else { return }
-        // While the log is read again, only hellos are handled.
+        // While the log is being reloaded, only hello messages are handled.
         guard isServing || kind == Message.hello else { return }
         switch kind {
         case Message.hello:
@@ -118,13 +120,13 @@ extension StrongReplica {
             if case .unknown = error {
                 "cannot parse a message from replica \(node.text): \(error); update mesh"
             } else {
-                // A session that broke took the rest along.
+                // The rest of the message was lost with a broken session.
                 "incomplete message from replica \(node.text), requesting it again: \(error)"
             }
         effects.append(.log(.error, text))
     }
 
-    // MARK: Saying
+    // MARK: Sending
 
     mutating func send(_ message: RaftMessage, to node: RaftNodeID, at now: Now) {
         guard let peerIndex = peers.lastIndex(where: { $0.node == node }) else { return }
@@ -185,7 +187,7 @@ extension StrongReplica {
         return part
     }
 
-    // MARK: What clients publish
+    // MARK: Published messages
 
     package mutating func hear(_ text: ByteString, on channel: ByteString) {
         if isServing { server.publish(text, to: channel) }
@@ -209,7 +211,7 @@ extension StrongReplica {
 }
 
 extension RaftMessage {
-    /// The message with a length prefix, as parts carry it.
+    /// The encoded message with a length prefix, as it appears in a batch.
     var framed: [UInt8] { RaftMessage.framed(encoded()) }
 
     static func framed(_ bytes: [UInt8]) -> [UInt8] {
@@ -220,7 +222,7 @@ extension RaftMessage {
         return out.bytes
     }
 
-    /// Whether the message must arrive after the earlier ones, or else be requested again.
+    /// Whether the message must not overtake earlier ones, because it would then have to be sent again.
     fileprivate var keepsOrder: Bool {
         switch body {
         case .appendEntries(let append): !append.entries.isEmpty
@@ -231,6 +233,6 @@ extension RaftMessage {
 }
 
 extension Limits {
-    /// The bytes of Raft's messages that one session message carries.
+    /// The maximum bytes of Raft messages in one session message.
     static let groupPartBytes = 59_000
 }

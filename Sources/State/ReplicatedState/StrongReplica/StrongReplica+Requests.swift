@@ -3,9 +3,10 @@
 import Primitives
 
 extension StrongReplica {
-    // MARK: Asking
+    // MARK: Submitting client requests
 
-    /// All that clients have asked since the last turn: one request for the leader, and one read.
+    /// Submits the client requests queued since the last turn: the writes as batched requests to the leader, and the reads as one
+    /// Raft read.
     mutating func ask(at now: Now) {
         let askings: [GroupAsking] = passing(server.takeAskings(), at: now)
         guard !askings.isEmpty, !refuseInVain(askings, at: now) else { return }
@@ -41,14 +42,14 @@ extension StrongReplica {
         if let number = core?.submit(request) { asked[number] = callers }
     }
 
-    /// The group has agreed to what a request did, and it is in the keyspace.
+    /// Delivers the answers to a request whose changes are committed and applied to the keyspace.
     mutating func answered(_ number: UInt64, _ answer: [UInt8], at now: Now) {
         if number == endsKeys { endsKeys = nil }
         guard let callers = asked.removeValue(forKey: number) else { return }
         let answers = (try? GroupRequest.answers(answer)) ?? []
         let time = clock.now(now)
         for (offset, caller) in callers.enumerated() {
-            // An empty answer is one that can't be right.
+            // For a missing answer, substitute one without replies, which the server treats as an error.
             let answer = offset < answers.count ? answers[offset] : GroupAnswer(database: 0, replies: [])
             server.answer(caller, answer, now: time)
         }
@@ -64,11 +65,11 @@ extension StrongReplica {
         }
     }
 
-    // MARK: The leader
+    // MARK: Running requests on the leader
 
-    /// Runs a request on the keyspace, and proposes what came of it.
+    /// Runs a request on the keyspace and proposes its result, or queues it while a snapshot or reload is pending.
     mutating func execute(_ tag: RaftRequestID, _ payload: [UInt8], at now: Now) {
-        // This replica may have lost the leadership since, and couldn't replicate the result.
+        // Skip the request if this replica has lost the leadership, because it couldn't replicate the result.
         guard core?.isLeader == true else { return }
         guard !isSaveWanted, !isSnapshotWanted, !hasDiverged, waiting.isEmpty else {
             return waiting.append((tag, payload))
@@ -79,13 +80,14 @@ extension StrongReplica {
     mutating func run(_ tag: RaftRequestID, _ payload: [UInt8], at now: Now) {
         let time = clock.now(now)
         clock.hear(time.wall, at: now)
-        // The index of the new entry: clients that are served meanwhile have seen it.
+        // Set `position` to the new entry's index now, because clients that are served meanwhile see its changes.
         position = (core?.last.index ?? position) + 1
         server.keyspace.large.isUnderstood = maySummarize
         var answers: [GroupAnswer] = []
         noteNeeds()
         if let request = try? GroupRequest(encoded: payload) {
-            // Nil: it isn't known what has changed since its clients watched.
+            // Find the keys changed since the sender's last applied entry. Nil means unknown, which fails every transaction with
+            // a WATCH.
             let changed = request.isWatching ? core?.keys(changedBehind: request.seen) : []
             for asked in request.calls {
                 answers.append(
@@ -103,7 +105,7 @@ extension StrongReplica {
         let changes = GroupChanges(time: time, mutations: server.takeMutations()).encoded()
         var answer = GroupRequest.encoded(answers)
         guard changes.count + answer.count <= Limits.groupEntryBytesMaximum else {
-            // The request has changed this keyspace and no other.
+            // The oversized changes were applied locally but can't be replicated, so the keyspace must be reloaded.
             hasDiverged = true
             let text =
                 "ERR the request changes or returns more than \(Limits.groupEntryBytesMaximum) bytes: split"
@@ -120,9 +122,9 @@ extension StrongReplica {
         core?.propose(tag, changes: changes, answer: answer)
     }
 
-    // MARK: Keys that end
+    // MARK: Key expiry
 
-    /// Expires due keys, if this replica leads.
+    /// Submits a request that removes expired keys, if this replica is the leader and a key is due.
     mutating func endKeys(at now: Now) {
         guard endsKeys == nil, let time = nextEnd(at: now), time <= now.monotonic else { return }
         let request = GroupRequest(seen: position, calls: []).encoded()
@@ -133,14 +135,14 @@ extension StrongReplica {
         guard core?.isLeader == true, endsKeys == nil, let end = server.keyspace.nextExpiry else {
             return nil
         }
-        // A key is gone in the millisecond after its last.
+        // A key expires one millisecond after its expiry time.
         let left = UInt64(clamping: end &+ 1 &- clock.now(now).wall.milliseconds)
         return now.monotonic + .milliseconds(min(left, UInt64(Limits.stateExpiryCheckInterval.milliseconds)))
     }
 }
 
 extension GroupCalls.Call {
-    /// The approximate size.
+    /// The approximate size of the encoded call, in bytes.
     var bytes: Int {
         (transaction ?? []).reduce(words.reduce(16) { $0 + $1.count + 4 }) { sum, words in
             words.reduce(sum + 16) { $0 + $1.count + 4 }
@@ -149,7 +151,7 @@ extension GroupCalls.Call {
 }
 
 extension RaftCore {
-    /// The keys that entries behind `index` have changed; nil: not all of them are known, or each key has.
+    /// Returns the keys changed by the entries after `index`, or nil if they can't be determined or all keys have changed.
     func keys(changedBehind index: UInt64) -> Set<ByteString>? {
         guard term(at: index) != nil || index == 0 else { return nil }
         var keys: Set<ByteString> = []

@@ -1,14 +1,14 @@
-// Entries that name a large change and don't list it (`LargeChange.Summary`), beside replicas of the first release,
-// which can't read them.
+// Compatibility of log entries that only summarize a large change (`LargeChange.Summary`) with replicas of release 0.1.0, which
+// can't decode them.
 //
-// The leader writes them only where every member has said that it reads them. A replica that joins later and doesn't
-// gets a snapshot in place of the log up to the last such entry.
+// The leader writes such entries only if every member has announced that it supports them. A replica without that support that
+// joins later receives a snapshot instead of the log up to the last such entry.
 import Primitives
 
 struct SummaryFacts {
-    /// Replicas whose last hello said that they read summaries.
+    /// The replicas whose last hello announced that they can decode change summaries.
     var readers: Set<RaftNodeID> = []
-    /// The last entry with a summary, and the last entry of the newest snapshot since the start.
+    /// The index of the last entry with a summary, and the last entry covered by the newest snapshot since startup.
     var last: UInt64 = 0
     var saved: UInt64 = 0
     var isSaving = false
@@ -22,7 +22,7 @@ extension StrongReplica {
         return core.members.all.allSatisfy { $0 == core.id || summaries.readers.contains($0) }
     }
 
-    /// These are the mutations of the entry at `index`.
+    /// Records `index` as the last entry with a summary, if its `mutations` include a large change.
     mutating func noteSummaries(in mutations: [Mutation], at index: UInt64) {
         for case .large in mutations {
             summaries.last = index
@@ -30,8 +30,8 @@ extension StrongReplica {
         }
     }
 
-    /// Whether a message has entries that its receiver may not be able to read. If so, the log is cut behind them as soon
-    /// as a snapshot allows it, and the receiver is sent a snapshot.
+    /// Returns whether a message must be withheld because its receiver may be unable to decode its entries. If so, the log is
+    /// compacted past them once a snapshot allows it, so that the receiver is sent a snapshot.
     mutating func withholds(_ message: RaftMessage, from node: RaftNodeID) -> Bool {
         guard case .appendEntries(let append) = message.body, !append.entries.isEmpty,
             append.previous.index < summaries.last, !summaries.readers.contains(node),

@@ -1,4 +1,5 @@
-// A replica of a workload's strong state: its clients' commands, the log that all replicas share, and the keyspace behind it.
+// A strongly consistent replica of a workload's state. It combines the command server, its keyspace, and the Raft log that all
+// replicas share.
 //
 // Theory of operation
 //
@@ -6,18 +7,18 @@
 //                       ▲                        │    │
 //                       └── committed changes ───┘    └── records ──▶ RaftStorage ──▶ disk
 //
-//   A shell hands in what happens and carries out the effects; `endTurn` closes each turn of its loop. What clients
-//   have asked in a turn goes to the leader as one request (`StateServer+Group.swift` says which of it). The leader runs
-//   it on its own keyspace at once, and its changes become one entry with the answers; they leave once the entry is
-//   committed. Reads run here, behind a round that the leader vouches for.
+//   The I/O shell passes in events and performs the effects, and calls `endTurn` after each turn of its loop. The clients'
+//   commands of one turn go to the leader as one request (`StateServer+Group.swift` decides which commands). The leader runs it
+//   immediately on its own keyspace, and its changes and answers become one log entry. The answers are sent once that entry is
+//   committed. Reads run locally, after the leader has confirmed a read index.
 //
-//   **One keyspace.** `position` is the last entry that it has. At a follower that is what is committed; at the leader it is
-//   ahead. A client that has read an uncommitted change is answered once it is committed. A leader that was cut off may have run
-//   what the others never hear of: where its log is cut below `position` the keyspace is read again from the disk (`reopen`),
-//   while this replica says nothing.
+//   **There is only one keyspace.** `position` is the last entry applied to it. On a follower that entry is committed; the leader
+//   is ahead. A client that has read an uncommitted change is answered once it is committed. A partitioned leader may have run
+//   requests that the others never receive. If its log is truncated below `position`, the keyspace is reloaded from disk
+//   (`reopen`), and the replica is silent meanwhile.
 //
-//   **Snapshots**, for the own disk and for others, hold what is committed and nothing else. So a leader lets requests
-//   wait for a moment until it isn't ahead any more.
+//   **Snapshots**, for the local disk and for other replicas, hold only committed state. So a leader briefly delays requests
+//   until all its entries are committed.
 
 import Primitives
 
@@ -25,11 +26,11 @@ package struct StrongReplica {
     package typealias Effect = StateReplica.Effect
 
     package struct Settings: Sendable {
-        /// This replica's permanent name: its directory's 16 random bytes.
+        /// This replica's permanent name: the 16 random bytes stored in its directory.
         package var name: [UInt8]
-        /// The group in the file headers: specific to the workload, and different from an eventual state's.
+        /// The group ID in the file headers. It is specific to the workload, and differs from the ID used under eventual consistency.
         package var files: StateGroup
-        /// The group that this replica is to begin, where its directory is empty; nil: it waits for one that is there.
+        /// The ID of the group that this replica creates if its directory is empty. If nil, it waits to join an existing group.
         package var founds: UInt64?
         package var server: StateConfiguration
         /// The group's timeouts and its number of voters.
@@ -37,11 +38,11 @@ package struct StrongReplica {
         /// A random seed for the keyspace's hashes and random choices, and for elections.
         package var seed: UInt64
         package var segmentBytes: Int
-        /// This replica runs beside others, maybe for a moment only.
+        /// Whether this replica was started beside existing replicas, and so may run only briefly.
         package var isGuest = false
-        /// The group in the file headers of the workload's other kind of state.
+        /// The group ID that the workload's files have under the other consistency mode, used to explain a mismatch.
         package var otherFiles: StateGroup?
-        /// The workload's name as `mesh state` takes it, and its directory, for messages to the user.
+        /// The workload's name as an argument of `mesh state`, and its directory, for messages to the user.
         package var workload = "NAME"
         package var directory = "the directory"
 
@@ -66,21 +67,21 @@ package struct StrongReplica {
     enum Phase {
         case opening
         case serving
-        /// The keyspace was ahead of what the group agreed to; the log is closed, and read again.
+        /// The keyspace has changes that weren't committed, so the log is being closed and reloaded.
         case reopening
         case closing
         case ended
     }
 
     package internal(set) var server: StateServer
-    /// Nil until the log is read.
+    /// The Raft state machine, or nil until the log has been read.
     package internal(set) var core: RaftCore?
     var storage: RaftStorage
     var phase = Phase.opening
     let settings: Settings
     var clock = GroupClock()
 
-    /// The last entry that the keyspace has.
+    /// The index of the last log entry applied to the keyspace.
     package internal(set) var position: UInt64 {
         get { server.position }
         set { server.position = newValue }
@@ -91,52 +92,53 @@ package struct StrongReplica {
     var reading: [UInt64: [ClientID]] = [:]
     var lastRead: UInt64 = 0
     var busyLeader: BusyLeader?
-    /// Requests that the leader runs once it isn't ahead any more.
+    /// Requests that the leader has delayed until all of its entries are committed.
     var waiting: [(RaftRequestID, [UInt8])] = []
     /// The number of the pending request that expires keys.
     var endsKeys: UInt64?
-    /// Replicas that are about to end, as the leader knows it.
+    /// On the leader, the replicas that have announced that they are about to exit.
     var leavers: [RaftNodeID] = []
-    /// How often other replicas were started, as they have said.
+    /// The latest incarnation (start number) that each other replica has reported.
     var incarnations: [RaftNodeID: UInt64] = [:]
-    /// Replicas that last sent a hello as release 0.1.0.
+    /// The replicas whose last hello came from release 0.1.0.
     var older: [RaftNodeID] = []
-    /// The keyspace events that the others know this replica to publish.
+    /// The classes of keyspace events that this replica last announced to its peers.
     var announcedEvents: KeyEventClasses = []
     var installing: RaftSnapshot?
     var summaries = SummaryFacts()
     var isSaveWanted = false
     var isSnapshotWanted = false
-    /// The log has been cut below what the keyspace has.
+    /// Whether the keyspace has changes that aren't in the log, for example after a truncation.
     var hasDiverged = false
-    /// Another replica was asked to lead meanwhile.
+    /// Whether a leadership transfer was already requested in preparation for reloading the log.
     var isReplaced = false
     /// Whether the old log has closed, and the number of outstanding disk jobs of any log.
     var isClosed = false
     var jobs = 0
-    /// Records that arrived while the log was being read again.
+    /// Raft records and reads that were deferred while the log was being reloaded.
     var lateRecords: [RaftRecord] = []
     var lateReads: [UInt64] = []
-    /// The group's problem as the owner knows it; a suspected problem and its start; and the problem that was reported.
+    /// The group's problem as last reported to the owner, a suspected problem and when it began, and the problem last shown to
+    /// the user.
     var trouble: GroupTrouble?
     var suspicion: GroupTrouble?
     var suspectedAt = MonotonicTime(nanoseconds: 0)
     var toldTrouble: GroupTrouble.Kind?
     var nextCheck = MonotonicTime(nanoseconds: 0)
-    /// The disk has forgotten what this replica has said.
+    /// Whether the disk was rolled back to before messages that this replica has sent.
     var isOutdated = false
-    /// The keepalive for when this replica's thread is busy, as the owner last got it, and the values that it was built from.
+    /// The keepalive last given to the owner for when this replica's thread is busy, and the values that it was built from.
     var pulse: GroupKeepalive?
     var pulseLeader: RaftNodeID?
     var arePeersNew = true
     var pulseGiven: ((GroupKeepalive?) -> Void)?
-    /// The last turn, and whether it came much later than the one before.
+    /// The time of the last turn, and whether that turn skipped the peer timeouts because it was late.
     var lastTurn: MonotonicTime?
     var wasLate = false
     var effects: [Effect] = []
     let published = PublishedMessages()
     let facts = GroupFacts()
-    /// A turn has passed since the facts were gathered.
+    /// Whether a turn has passed since the statistics in `facts` were collected.
     var areFactsOld = true
     var hooks: StateHooks
 
@@ -158,20 +160,20 @@ package struct StrongReplica {
         return false
     }
 
-    /// A replica's ID in the group.
+    /// Returns the Raft node ID for a replica's name: its first eight bytes.
     package static func node(named name: [UInt8]) -> RaftNodeID {
         RaftNodeID(name.prefix(8).reduce(0) { $0 << 8 | UInt64($1) })
     }
 
-    // MARK: Life
+    // MARK: Lifecycle
 
-    /// Reads the log. `ready` or `failed` follows.
+    /// Starts reading the log. A `ready` or `failed` effect follows.
     package mutating func open(at now: Now, effects out: inout [Effect]) {
         storing(at: now) { storage, found in storage.open(&found) }
         take(&out)
     }
 
-    /// `closed` follows once the log has ended in order.
+    /// Closes the log cleanly. A `closed` effect follows.
     package mutating func close(at now: Now, effects out: inout [Effect]) {
         phase = .closing
         storing(at: now) { storage, found in storage.close(at: now.monotonic, &found) }
@@ -186,7 +188,7 @@ package struct StrongReplica {
         take(&out)
     }
 
-    // MARK: Time and turns
+    // MARK: Timers and event loop turns
 
     /// Runs due timers, and submits the clients' requests to the group.
     package mutating func endTurn(at now: Now, effects out: inout [Effect]) {
@@ -197,7 +199,7 @@ package struct StrongReplica {
                 core?.handleDeadline(at: now.monotonic)
                 welcome(at: now)
             }
-            // Not with the deadline, which a follower's leader puts off again and again.
+            // Check the group in every turn rather than at Raft's deadline, which a follower postpones with each heartbeat.
             lookAtGroup(at: now)
             sendHelloAgain()
             ask(at: now)
@@ -249,8 +251,8 @@ package struct StrongReplica {
 }
 
 extension Limits {
-    /// The size of a request, and so of a string. With its changes it has to fit one entry.
+    /// The maximum size of a request, and so of a string. The request and its changes must fit in one log entry.
     static let groupRequestBytesMaximum = 32 << 20
-    /// The size of one request's changes and answers, which have to fit a message to another replica and a record on the disk.
+    /// The maximum size of one request's changes and answers, which must fit in a message to another replica and in a log record.
     static let groupEntryBytesMaximum = 90 << 20
 }
