@@ -28,7 +28,7 @@ package struct StateConfiguration: Sendable {
     /// The number of elements from which work runs in a background job. `Int.max` disables background jobs.
     package var largeElements = Int.max
     package var clientsMaximum = Limits.stateClientsMaximum
-    /// Whether the DEBUG command is enabled, for tests.
+    /// Whether commands with the `protected` flag may run. This is meant to enable DEBUG for tests.
     package var allowsDebug = false
     package var keyspace = KeyspaceSettings()
     package var system = StateSystem()

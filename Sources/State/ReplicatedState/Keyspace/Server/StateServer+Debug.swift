@@ -1,4 +1,4 @@
-// The DEBUG command, which is for tests and must be enabled in the configuration (Redis's debug.c).
+// The DEBUG command, which is meant for tests (Redis's debug.c).
 
 import Primitives
 
