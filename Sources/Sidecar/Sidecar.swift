@@ -1,4 +1,4 @@
-// The process `mesh-sidecar`: one workload's own sidecar, started by mesh-launch.
+// The entry point of `mesh-sidecar`, the per-workload process that mesh-launch starts.
 
 import CLinuxShims
 import Glibc
@@ -14,8 +14,8 @@ package enum Sidecar {
     /// The SEQPACKET socket to the launcher.
     static let launcherSocket: Int32 = 3
 
-    /// Serves until the launcher says that the workload has ended, or is gone itself. The calling thread
-    /// becomes the event loop.
+    /// Runs the sidecar until the launcher reports that the workload has exited, or exits itself. The calling thread becomes the
+    /// event loop.
     package static func run() {
         let arguments = CommandLine.arguments.dropFirst()
         if arguments.first == UserSpaceStackProcess.subcommand {
@@ -28,7 +28,7 @@ package enum Sidecar {
         mesh_tune_allocator()
         mesh_set_dumpable(0)
         signal(SIGPIPE, SIG_IGN)
-        // Sent when the launcher dies, which its socket says too: what is open is closed in order.
+        // Ignore the SIGTERM sent when the launcher dies. Its socket closes too, which triggers an orderly shutdown.
         signal(SIGTERM, SIG_IGN)
         let descriptors = raiseDescriptorLimit()
         growDescriptorTable()
@@ -38,7 +38,7 @@ package enum Sidecar {
             do throws(SystemError) { events = try SocketEvents(eventLoop: loop) } catch {
                 refuse("cannot poll the workload's sockets: \(error)")
             }
-            // All that can be done without the launcher's first message is done: its plan takes about as long.
+            // Only now wait for the launcher's first message, because its planning takes about as long as the setup above.
             let driver = driver(on: loop)
             driver.counters.descriptorsMaximum = descriptors
             driver.counters.confinementFailures = failures.count
@@ -54,7 +54,7 @@ package enum Sidecar {
         }
     }
 
-    /// Waits for the launcher's first message.
+    /// Waits for the launcher's start message, and creates the driver from it.
     private static func driver(on loop: any EventLoop) -> Driver {
         guard let launch = receiveStart() else { exit(125) }
         do {
@@ -66,18 +66,18 @@ package enum Sidecar {
         }
     }
 
-    /// Nil where the launcher ended first, or isn't one.
+    /// Receives the launcher's start message. Returns nil if the launcher has exited, or the descriptor isn't a launcher's socket.
     private static func receiveStart() -> SidecarStart? {
         var count = 0
         var sender: pid_t = 0
         var received = 0
-        // Not filled beforehand: that would take the memory permanently.
+        // Leave the buffer uninitialized, because zeroing it would make its pages resident permanently.
         let bytes = [UInt8](unsafeUninitializedCapacity: Limits.launcherMessageBytesMaximum) {
             received = mesh_receive(launcherSocket, $0.baseAddress, $0.count, nil, 0, &count, &sender)
             $1 = max(received, 0)
         }
         guard received > 0 else {
-            // The launch failed before it came to the sidecar.
+            // EOF means that the launch failed before it sent the start message.
             if received == 0 { return nil }
             printError(
                 "mesh-sidecar is started by mesh-launch: descriptor \(launcherSocket) must be its socket")
@@ -85,12 +85,12 @@ package enum Sidecar {
         }
         guard case .start(let start)? = try? LauncherMessage(canonical: bytes)
         else { refuse("expected a start message from mesh-launch; check that both are the same version") }
-        // A launcher that is stopped mustn't stop the workload's flows.
+        // Make the socket non-blocking, so that a suspended launcher can't stall the workload's flows.
         _ = fcntl(launcherSocket, F_SETFL, O_RDWR | O_NONBLOCK)
         return start
     }
 
-    /// Sends the sidecar's protocol level. A launcher of the first release ignores it.
+    /// Sends the sidecar's protocol level to the launcher. A launcher from the first release ignores it.
     private static func introduce() {
         let message = SidecarMessage.speaks(LaunchProtocolLevel.own).encoded()
         mesh_send(launcherSocket, message, message.count, nil, 0)
@@ -118,18 +118,17 @@ package enum Sidecar {
             rotating: launch.logsToStandardError ? nil : directory + "/" + MeshPaths.sidecarLogName)
     }
 
-    /// To be called before the first thread starts: the table of a process with several is grown only after
-    /// a grace period of the kernel's, in which open(2) and socket(2) stand still. Measured in the middle of
-    /// a launch: 6 to 9 ms.
+    /// Grows the kernel's descriptor table in advance. Call this before starting any thread: in a multithreaded process, growing
+    /// the table waits for a kernel grace period, which blocks open(2) and socket(2). That measured 6 to 9 ms during a launch.
     static func growDescriptorTable() {
         let last = fcntl(launcherSocket, F_DUPFD_CLOEXEC, descriptorTableSize - 1)
         if last >= 0 { close(last) }
     }
 
-    /// Descriptors before the next growth; 8 bytes each in the kernel.
+    /// The number of descriptor table entries to preallocate. Each uses 8 bytes of kernel memory.
     private static let descriptorTableSize: Int32 = 1024
 
-    /// Every flow has a descriptor. Returns how many this process may have.
+    /// Raises the open file limit, because every flow needs a descriptor. Returns the resulting limit.
     static func raiseDescriptorLimit() -> Int {
         var limit = rlimit()
         guard getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit) == 0 else { return 1024 }

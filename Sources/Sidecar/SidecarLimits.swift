@@ -1,38 +1,39 @@
 import Primitives
 
-/// The limits of one sidecar's shell.
+/// The resource limits of the sidecar's I/O layer.
 extension Limits {
-    /// Lookups of the host's resolver at once. Each has a thread for as long as it lasts.
+    /// The maximum number of concurrent lookups by the host's resolver. Each occupies a thread.
     static let resolutionsMaximum = 1024
-    /// Bytes of one message of the launcher; the configuration is its largest part.
+    /// The maximum size of a message from the launcher. The configuration is its largest part.
     package static let launcherMessageBytesMaximum = 131_072
-    /// Blank sockets kept ready inside a namespace; refilled at half. A launch begins with the minimum.
+    /// The maximum number of unbound sockets pooled per kind. A pool starts at `blankSocketsMinimum`, and is refilled when half empty.
     package static let blankSocketsMaximum = 48
     package static let blankSocketsMinimum = 6
-    /// UDP associations of one sidecar, in both directions, and how long one lasts without a datagram.
+    /// The maximum number of UDP associations per sidecar, in both directions. `associationIdle` is their idle timeout.
     package static let associationsMaximum = 4096
     package static let associationIdle = MonotonicTime.Duration.seconds(300)
-    /// Ports of a callee that answer one association beside the one that was asked.
+    /// The maximum number of a callee's additional ports that may reply on one UDP association.
     static let answeringPortsMaximum = 16
-    /// Ports on which the workload's programs listen, as far as they are looked at.
+    /// The maximum number of the workload's listening sockets that are examined.
     static let listenersMaximum = 1_024
-    /// Different questions that wait for an answer. A lookup serves at most three, so the mesh's own names always have room.
+    /// The maximum number of distinct pending DNS queries. Each host lookup serves at most three, so there is always room for
+    /// mesh names.
     package static let nameQueriesMaximum = 4096
-    /// Resolvers that wait for those answers, and their connections.
+    /// The maximum number of clients waiting for DNS answers. `nameConnectionsMaximum` limits their TCP connections.
     package static let nameAskersMaximum = 16_384
     package static let nameConnectionsMaximum = 1024
-    /// Records that wait for the disk.
+    /// The maximum number of flow records queued for writing to disk.
     package static let recordQueueMaximum = 16_384
-    /// Bytes of one records file.
+    /// The size at which a flow record file is rotated.
     package static let recordFileBytesMaximum = 16 << 20
-    /// Sessions of one sidecar, including unauthenticated ones.
+    /// The maximum number of peer sessions per sidecar, including unauthenticated ones.
     package static let linksMaximum = 1024
-    /// The least time between two log lines about callers whose handshakes fail.
+    /// The minimum interval between log messages about callers' failed handshakes.
     static let handshakeWarningDuration = MonotonicTime.Duration.seconds(1)
-    /// The sidecar's own small files.
+    /// The size limit when the sidecar reads small files, such as its own saved state.
     package static let smallFileBytesMaximum = 16 << 20
-    /// Pairs of workloads that metrics name; more are counted as `other`.
+    /// The maximum number of workload pairs that have their own metric series. Further pairs are counted as `other`.
     package static let metricSeriesMaximum = 256
-    /// Instances of callees that have metrics of their own.
+    /// The maximum number of callee instances that have their own metrics.
     package static let instanceSeriesMaximum = 128
 }

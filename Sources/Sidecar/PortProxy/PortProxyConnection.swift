@@ -14,7 +14,7 @@ struct PortProxyConnection {
         /// The connection to the workload isn't established yet.
         case connecting
         case open
-        /// The client or the workload has reset the connection, and the other side is getting its last bytes.
+        /// The client or the workload has reset the connection, and the other side is still receiving the remaining data.
         case resetting
     }
 

@@ -1,4 +1,4 @@
-// Scripts of the workload's state, run by a process of their own.
+// Runs the Lua scripts of the workload's state store in a separate process.
 
 import Glibc
 import Primitives
@@ -6,13 +6,13 @@ import ReplicatedState
 import SystemIO
 import Transport
 
-/// The process that runs scripts as the keyspace's engine, on the state's thread.
+/// The keyspace's `ScriptEngine`, which delegates scripts to the script process. Runs on the state store's thread.
 ///
-/// A script is atomic, so the thread waits while it runs. The process counts its instructions and ends it when it has had too
-/// many. The process is ended if the script times out all the same, or if it breaks the protocol. The next script starts another.
-/// What a script has written before stays.
+/// Scripts are atomic, so the thread blocks while one runs. The process counts instructions and aborts a script that exceeds the
+/// limit. The process is killed if a script times out anyway or it violates the protocol, and the next script starts a new one.
+/// Writes that an aborted script has already made remain.
 final class ScriptClient: ScriptEngine {
-    /// Why the process is of no more use.
+    /// An error after which the script process must be replaced.
     private struct Failure: Error {
         let reason: String
         init(_ reason: String) { self.reason = reason }
@@ -24,15 +24,17 @@ final class ScriptClient: ScriptEngine {
     private let timeout: MonotonicTime.Duration
     private var channel: Int32 = -1
     private var deadline = MonotonicTime(nanoseconds: 0)
-    /// The code of each library that the process has loaded.
+    /// The source code of each function library that the script process has loaded, keyed by name.
     private var libraries: [ByteString: ByteString] = [:]
     private var waiting: WaitingClients?
-    /// Called at least every 20 ms while a script runs.
+    /// Called at least every 20 ms while a script runs, with the clients that are waiting for it.
     var meanwhile: ((WaitingClients, MonotonicTime) -> Void)?
 
+    /// Creates an engine. The script process starts on first use.
+    ///
     /// - Parameters:
-    ///   - timeout: how long a script may take.
-    ///   - log: takes what scripts log, with Redis's level, 0 to 3.
+    ///   - timeout: how long a script may run.
+    ///   - log: receives scripts' log messages, with the Redis log level (0 to 3).
     init(
         starter: any ScriptStarter, timeout: MonotonicTime.Duration = Limits.scriptTimeout,
         log: @escaping (Int, String) -> Void
@@ -52,7 +54,7 @@ final class ScriptClient: ScriptEngine {
         }
     }
 
-    // MARK: As an engine
+    // MARK: ScriptEngine conformance
 
     func note(waiting clients: WaitingClients?) {
         waiting = clients
@@ -76,7 +78,7 @@ final class ScriptClient: ScriptEngine {
     }
 
     func load(_ library: ByteString, code: ByteString) -> LibraryLoading {
-        // Deleted libraries stay loaded in the process.
+        // Restart the process if it holds too many libraries, because deleted libraries stay loaded in it.
         if libraries.count >= 2 * Limits.stateLibrariesMaximum { end() }
         var body: [UInt8] = []
         for text in [library, code] { ScriptClient.append(text, to: &body) }
@@ -130,7 +132,7 @@ final class ScriptClient: ScriptEngine {
         }
     }
 
-    /// Serves the script's calls until it is done.
+    /// Executes the script's Redis commands with `call` until the script finishes, and returns its reply.
     private func converse(
         _ call: (ContiguousArray<ByteString>, _ version: UInt8) -> [UInt8]
     ) throws(Failure) -> [UInt8] {
@@ -152,7 +154,7 @@ final class ScriptClient: ScriptEngine {
         }
     }
 
-    /// An array of bulk strings, as the process writes them.
+    /// Parses a RESP array of bulk strings sent by the script process.
     private func request(_ bytes: ArraySlice<UInt8>) throws(Failure) -> ContiguousArray<ByteString> {
         var parser = RequestParser()
         bytes.withUnsafeBytes { parser.append($0) }
@@ -162,7 +164,7 @@ final class ScriptClient: ScriptEngine {
         return parser.arguments
     }
 
-    /// The process reports why it can't serve, or breaks the protocol.
+    /// Returns the error for a failure report or an unexpected message from the script process.
     private func refusal(_ kind: Unicode.Scalar, _ body: [UInt8]) -> Failure {
         Failure(
             kind == "F"
@@ -170,21 +172,21 @@ final class ScriptClient: ScriptEngine {
                 : "script aborted: unexpected message type \(kind.value)")
     }
 
-    /// Text without the control characters that would end a line, or trick a terminal.
+    /// Returns `bytes` as truncated text, with control characters replaced so that they can't break a line or affect a terminal.
     private static func line(_ bytes: ArraySlice<UInt8>) -> String {
         String(decoding: bytes.prefix(Limits.scriptTextMaximum).map { $0 < 32 ? 32 : $0 }, as: UTF8.self)
     }
 
-    // MARK: The channel
+    // MARK: Communicating with the script process
 
-    /// A new script's time begins.
+    /// Starts the timeout for a new script, and starts the script process if it isn't running.
     private func open() throws(Failure) {
         deadline = MonotonicTime.current() + timeout
         if channel >= 0, isClosed { end() }
         guard channel < 0 else { return }
         guard let ends = Socket.pair(isBlocking: true) else { throw Failure(SystemError("socketpair")) }
         defer { close(ends.1) }
-        // Blocking calls return periodically, so that the deadline is checked.
+        // Set a short socket timeout, so that blocking calls return periodically and the deadline is checked.
         Socket.setTimeouts(milliseconds: 20, on: ends.0)
         do throws(SystemError) { try starter.startScripts(channel: ends.1) } catch {
             close(ends.0)
@@ -193,7 +195,7 @@ final class ScriptClient: ScriptEngine {
         channel = ends.0
     }
 
-    /// The process has ended since the last script. Between scripts it has nothing to say either.
+    /// Whether the script process has exited since the last script, or has sent unexpected data between scripts.
     private var isClosed: Bool {
         var byte: UInt8 = 0
         let count = recv(channel, &byte, 1, Int32(MSG_PEEK | MSG_DONTWAIT))
@@ -252,7 +254,7 @@ final class ScriptClient: ScriptEngine {
         return bytes
     }
 
-    /// After a call that may have failed: whether there is time to try again.
+    /// Throws if the last system call failed fatally or the script's deadline has passed. Also calls `meanwhile`.
     private func goOn(after result: Int = -1) throws(Failure) {
         if result < 0, errno != EINTR, errno != EAGAIN {
             throw Failure(SystemError("script process"))
@@ -275,16 +277,16 @@ final class ScriptClient: ScriptEngine {
 }
 
 extension Limits {
-    /// Instructions that one script may execute: about a second of the processor.
+    /// The maximum number of instructions that one script may execute, which is about a second of CPU time.
     static let scriptInstructionsMaximum: UInt64 = 200_000_000
-    /// How long a script may take, whatever it does.
+    /// The wall-clock time limit of a script, regardless of its instruction count.
     static let scriptTimeout = MonotonicTime.Duration.seconds(5)
-    /// Bytes of one message to or from a script: all its arguments, a command's reply, its own reply.
+    /// The maximum size of a message to or from the script process: a script's arguments, a command's reply, or the script's reply.
     static let scriptMessageMaximum = 64 << 20
-    /// Address space of the process, so that a script's memory is bounded.
+    /// The address space limit of the script process, which bounds a script's memory.
     static let scriptMemoryMaximum: rlim_t = 1 << 30
-    /// Lines that a script may log.
+    /// The maximum number of lines that one script may log.
     static let scriptLogLinesMaximum = 100
-    /// Bytes of an error or a logged line.
+    /// The maximum length of a script's error message or log line, in bytes.
     static let scriptTextMaximum = 4096
 }

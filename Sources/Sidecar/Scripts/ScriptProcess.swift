@@ -1,4 +1,4 @@
-// The process `mesh-sidecar scripts`, which runs the scripts of one workload's state.
+// The `mesh-sidecar scripts` process, which runs the Lua scripts of one workload's state store.
 
 import CLinuxShims
 import CLua
@@ -11,8 +11,7 @@ import Workloads
 enum ScriptProcess {
     private static let channel = ScriptLaunch.channelDescriptor
 
-    /// Serves until the state closes the channel. The libraries are loaded first; then the process is confined, and only then
-    /// reads.
+    /// Runs scripts until the state store closes the channel. Loads the Lua libraries and enters the sandbox before reading any input.
     ///
     /// - Returns: the exit code.
     static func run() -> Int32 {
@@ -27,13 +26,13 @@ enum ScriptProcess {
         return mesh_lua_serve(channel, Limits.scriptInstructionsMaximum)
     }
 
-    /// An empty root, no rights, bounded memory, and few system calls. Returns the step that failed.
+    /// Enters the sandbox: an empty root, no privileges, limited memory and few system calls. Returns an error message on failure.
     private static func confine() -> String? {
         var listener: Int32 = -1
         var step: UnsafePointer<CChar>?
-        // The limit leaves a spare descriptor: Landlock's rules need one while they are put in force.
+        // The descriptor limit leaves one spare, which Landlock needs while its rules are applied.
         let result = mesh_sandbox(UInt32(channel) + 2, nil, &listener, &step)
-        // The change of user namespace may have cleared it.
+        // Set the parent-death signal again, because changing the user namespace may have cleared it.
         mesh_set_parent_death_signal(SIGKILL)
         guard result == 0 else {
             let failed = step.map { String(cString: $0) } ?? "enter the sandbox"
@@ -54,7 +53,7 @@ extension Confinement {
 }
 
 extension SystemCalls {
-    /// The process needs only one thread, its channel and its memory.
+    /// The system calls allowed in the script process, which needs only one thread, its channel and memory.
     static let scripts: [SystemCall] = [
         SystemCall("read", SYS_read, because: "the channel to the state"),
         SystemCall("write", SYS_write, because: "the channel to the state, the log"),

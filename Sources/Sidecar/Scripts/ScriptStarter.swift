@@ -1,12 +1,12 @@
 import SystemIO
 import Transport
 
-/// Starts the process that runs scripts, which the state's process may not do itself.
+/// Starts the script process on behalf of the state process, which isn't allowed to start processes itself.
 protocol ScriptStarter: AnyObject {
-    /// Starts the process, replacing one that runs.
+    /// Starts the script process, replacing any that is running.
     ///
-    /// - Parameter channel: the process's end of a stream socket; the caller closes it.
+    /// - Parameter channel: the process's end of a stream socket, which the caller closes.
     func startScripts(channel: CInt) throws(SystemError)
-    /// Ends it, whatever it is doing.
+    /// Kills the script process, even if a script is running.
     func endScripts()
 }

@@ -1,13 +1,14 @@
-// A socket whose other side has gone, until it has delivered the bytes that were already on their way.
+// A socket whose peer has disconnected, kept open until it has delivered the data that was already in transit.
 //
 // Theory of operation
 //
-//       write the remaining bytes ──▶ pass the FIN on, if one was read ──▶ wait until they have left ──▶ close, or reset
+//       write the remaining bytes ──▶ forward the FIN, if one was read ──▶ wait until they are sent ──▶ close, or reset
 //
-//   A socket that is to be reset waits only briefly, because its program may be blocked in a write and needs the error. A socket
-//   with a complete stream waits for a slow reader, and is reset once its program writes, as the kernel resets a closed socket.
+//   A socket that will be reset waits only briefly, because its program may be blocked in a write and needs the error. A socket
+//   with a complete stream waits for a slow reader, and is reset if its program writes, as the kernel would reset a closed
+//   socket.
 //
-//   The socket is polled by a timer, which also keeps this object alive. Few connections end this way.
+//   A timer polls the socket, and also keeps this object alive. Few connections close this way.
 
 import Glibc
 import Identity
@@ -28,24 +29,26 @@ final class ClosingSocket {
         var isReset: Bool
     }
 
-    /// Asked before each write, so that the policy still applies.
+    /// Returns whether the data is still authorized. Checked before each write, so that the policy continues to apply.
     var isAllowed: () -> Bool = { true }
-    /// Called once, when the socket is closed, with the bytes that were given up for lack of progress.
+    /// Called once, when the socket is closed, with the number of bytes that were dropped because delivery stalled.
     var completion: (_ lostBytes: Int) -> Void = { _ in }
 
     private let events: SocketEvents
     private let stack: StackConnection?
-    /// -1 once it is closed.
+    /// The socket's descriptor, or -1 once it is closed.
     private var socket: Int32
     private var remainder: Remainder
     private var isFinished: Bool
     private var deadline: ProgressDeadline
     private var isStarted = false
 
+    /// Takes ownership of a socket that still has data to deliver.
+    ///
     /// - Parameters:
-    ///   - socket: non-blocking, not watched, and this object's from now on.
-    ///   - isFinished: whether the socket has sent its FIN already.
-    ///   - stack: the connection that the socket stands for, if it leads to the user-space stack.
+    ///   - socket: a non-blocking socket that isn't registered for events.
+    ///   - isFinished: whether the socket has already sent its FIN.
+    ///   - stack: the user-space stack's connection that the socket leads to, if any.
     init(
         _ socket: Int32, _ remainder: Remainder, isFinished: Bool, stack: StackConnection? = nil,
         events: SocketEvents
@@ -62,7 +65,7 @@ final class ClosingSocket {
             : ProgressDeadline(stall: Limits.orphanStallTimeout, limit: Limits.drainTimeout, at: now)
     }
 
-    /// May complete before it returns. Further calls do nothing.
+    /// Starts delivering the remaining data. `completion` may be called before this returns. Further calls do nothing.
     func start() {
         guard !isStarted else { return }
         isStarted = true
@@ -101,7 +104,7 @@ final class ClosingSocket {
         completion(left)
     }
 
-    /// Returns false if the connection has failed.
+    /// Writes as much of the remaining data as possible, then the FIN. Returns false if the connection has failed.
     private func write() -> Bool {
         while !remainder.bytes.isEmpty {
             let count: Int = SocketEvents.send(&remainder.bytes, to: socket, isLast: false)
@@ -114,10 +117,11 @@ final class ClosingSocket {
         return true
     }
 
-    /// The bytes in the kernel that closing now would put at risk.
+    /// The number of bytes in the kernel that could be lost if the socket were closed now.
     private var queuedByteCount: Int {
         guard remainder.isReset else { return Socket.unsentByteCount(of: socket, isFinished: isFinished) }
-        // A reset stops retransmissions. The stack can read its bytes after the close, and waits for them itself.
+        // Count unacknowledged bytes, because a reset stops retransmissions. The user-space stack can still read its data after
+        // the close, and waits for delivery itself.
         return stack == nil ? Socket.unacknowledgedByteCount(of: socket) : 0
     }
 
@@ -132,7 +136,7 @@ final class ClosingSocket {
 }
 
 extension ClosingSocket.Remainder {
-    /// Nil if a stream that has ended for this reason must be reset immediately.
+    /// Returns nil if a stream that closed for `reason` must be reset immediately, without delivering `bytes`.
     init?(_ bytes: [ByteBuffer], hasEnd: Bool, after reason: CloseReason) {
         guard reason.allowsDelivery, hasEnd || reason == .workloadReset else { return nil }
         self.init(bytes: bytes, hasEnd: hasEnd, isReset: reason == .workloadReset)

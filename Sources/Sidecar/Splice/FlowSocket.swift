@@ -1,18 +1,18 @@
-// A TCP connection of the workload, spliced onto a stream of a session.
+// A TCP connection of the workload, spliced onto a stream of a peer session.
 //
 // Theory of operation
 //
-//       workload ── recv ──▶ link.write          back-pressure: the link says it is full, and nothing is
-//                                                read before it says becameSendable
+//       workload ── recv ──▶ link.write          back-pressure: when the link is full, nothing is read
+//                                                until it calls becameSendable
 //       workload ◀── send ── receive             back-pressure: the peer gets credit for bytes only
-//                                                once the socket has taken them
+//                                                once the socket has accepted them
 //
-//   A FIN passes through and leaves the other direction open. Every other end is a reset for both workloads, and follows the
-//   bytes that were sent before it: a failed socket is read to its end first, and a reset of the peer goes through a
-//   `ClosingSocket`. Only a cut by the policy is immediate.
+//   A FIN is forwarded and leaves the other direction open. Any other close resets both workloads, after the data that was sent
+//   before it: a failed socket is drained first, and a peer's reset goes through a `ClosingSocket`. Only a cut by the policy is
+//   immediate.
 //
-//   What the workload says before its flow has a stream stays in the socket. Readiness is told once, so
-//   `hasInput` remembers it until a read has found nothing more.
+//   Data that the workload sends before its flow has a stream stays in the socket. Readiness is edge-triggered, so `hasInput`
+//   remembers it until a read finds nothing more.
 
 import Glibc
 import Identity
@@ -26,53 +26,54 @@ import Transport
 final class FlowSocket: ConnectionFlow, SocketHandler {
     let handle: FlowHandle
     let isOutbound: Bool
-    /// Set if the socket leads to the user-space stack.
+    /// The user-space stack's connection that the socket leads to, or nil for a direct kernel connection.
     var stack: StackConnection?
-    /// The peer gets these bytes before those of the socket: a header of the PROXY protocol.
+    /// The bytes to send to the peer before the socket's data, such as a PROXY protocol header.
     var preface: [UInt8] = []
-    /// False for a socket that isn't TCP, which can't be counted or reset once it is lent.
+    /// Whether the socket may be passed to the callee's sidecar. False for a non-TCP socket, which couldn't be metered or reset
+    /// afterwards.
     var isLendable = true
     private unowned let owner: any FlowOwner
     private let events: SocketEvents
-    /// -1 once it is closed.
+    /// The socket's descriptor, or -1 once it is closed.
     private var socket: Int32
 
-    /// Nil while the flow waits for its callee.
+    /// The link to the peer, or nil while the flow waits for its callee.
     private var link: (any StreamLink)?
     private var stream = StreamID(number: 0)
 
     private var isLinkReady = false
     private var hasInput = false
-    /// An end or an urgent byte is ahead, so a short read isn't the last one.
+    /// Whether an EOF or urgent byte is pending, in which case a short read doesn't mean that the socket is drained.
     private var readsUntilEmpty = false
     private var readByteCount = 0
-    /// Bytes of the peer that the socket hasn't taken yet.
+    /// The data from the peer that hasn't been written to the socket yet.
     private var output: [ByteBuffer] = []
     private var isAwaitingRoom = false
     private var watchesRoom = false
     private var isWatched = false
 
-    /// The link has all of the workload's bytes.
+    /// Whether all of the workload's data has been passed to the link.
     private var isInputOver = false
     private var peerEnded = false
-    /// The workload has all of the peer's bytes, and sees their end.
+    /// Whether all of the peer's data, and its FIN, have been written to the workload.
     private var isOutputShut = false
-    /// Set once the workload has reset its connection, until its last bytes are passed on.
+    /// The deadline for forwarding the remaining data after the workload has reset its connection; otherwise nil.
     private var resetDeadline: ProgressDeadline?
-    /// The errno that a write has taken from the socket.
+    /// The errno of a failed write, saved because the write clears the socket's error.
     private var writeError: Int32 = 0
-    /// Whether the stack has seen the workload's FIN; nil until the stack reports an end.
+    /// Whether the user-space stack saw a FIN, rather than a reset, from the workload. Nil until the stack reports either.
     private var isStackEndClean: Bool?
-    /// The socket's end was read before the stack's report.
+    /// Whether the socket has reached EOF before the user-space stack has reported how the connection ended.
     private var isAwaitingStack = false
-    /// Reported, or cut: nothing more is said about this flow.
+    /// Whether the flow has ended or been cut, so that nothing more is reported about it.
     private var isOver = false
 
     private var isBroken: Bool { resetDeadline != nil }
 
     private static let roundsAtOnce = 2
 
-    /// - Parameter socket: connected, non-blocking, reset on close, and the flow's from now on.
+    /// Creates a flow that takes ownership of `socket`, which must be connected, non-blocking and set to reset on close.
     init(
         _ socket: Int32, handle: FlowHandle, owner: any FlowOwner, events: SocketEvents,
         isOutbound: Bool = true
@@ -82,25 +83,25 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
         self.isOutbound = isOutbound
         self.owner = owner
         self.events = events
-        // A caller mostly sends first, so soon that its bytes arrive with the connection.
+        // Assume that input is waiting, because a caller usually sends first and its data arrives with the connection.
         hasInput = isOutbound
     }
 
     deinit { if socket >= 0 { close(socket) } }
 
-    /// Watches the socket from now on. To be called once, after the first chance to `join`.
+    /// Starts polling the socket. Call this once, after the first opportunity to `join`.
     func begin() {
         guard socket >= 0 else { return }
         isWatched = events.watch(socket, for: self, room: watchesRoom)
         if !isWatched { resetStream() }
     }
 
-    /// Whether the socket can be lent: no byte has been read, and the kernel alone is at its other end.
+    /// Whether the socket can be passed to another sidecar: nothing has been read, and it doesn't lead to the user-space stack.
     var isUntouched: Bool {
         socket >= 0 && !isOver && link == nil && stack == nil && preface.isEmpty && isLendable
     }
 
-    /// Gives the socket away. This flow is over, and nothing is reported.
+    /// Gives up ownership of the socket and returns it. The flow ends without being reported.
     func release() -> Int32 {
         if isWatched { events.unwatch(socket) }
         isOver = true
@@ -124,7 +125,7 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
         closeSocket(after: reason)
     }
 
-    // MARK: From the workload
+    // MARK: Receiving from the workload
 
     func ready(_ events: UInt32) {
         guard socket >= 0, !isOver else { return }
@@ -138,7 +139,7 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
         pump()
     }
 
-    /// The user-space stack reports the workload's FIN, or a reset. A reset may follow a FIN.
+    /// Handles the user-space stack's report of the workload's FIN (`isClean`) or reset. A reset may follow a FIN.
     func stackEnded(isClean: Bool) {
         guard !isOver else { return }
         if isStackEndClean == nil { isStackEndClean = isClean }
@@ -146,11 +147,11 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
         if !isClean { broke() }
     }
 
-    /// Reads while there is something, and the link takes it.
+    /// Reads from the socket and writes to the link, while there is input and the link has room.
     private func pump() {
         var rounds = 0
         while hasInput, isLinkReady, !isInputOver, socket >= 0 {
-            // A socket that always has more input yields to the others.
+            // Yield after a few rounds, so that a busy socket can't starve the others.
             guard rounds < FlowSocket.roundsAtOnce else {
                 return events.watchAgain(socket, room: watchesRoom)
             }
@@ -170,7 +171,8 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
         }
     }
 
-    /// The link is ready, so it keeps no bytes that would be lost with the flow's permit.
+    /// Handles the end of the workload's input. The link has room at this point, so it holds no data that would be lost with the
+    /// flow's permit.
     private func inputEnded(isClean: Bool) {
         guard let isClean = stack == nil ? isClean : isStackEndClean else {
             hasInput = false
@@ -187,7 +189,7 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
         if isBroken { resetIfDelivered() } else { endIfFinished() }
     }
 
-    // MARK: The workload's reset
+    // MARK: Handling a reset by the workload
 
     private func broke() {
         guard !isOver, !isBroken else { return }
@@ -203,7 +205,7 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
         resetIfDelivered()
         guard !isOver else { return }
         let now = MonotonicTime.current()
-        // The core limits the wait for a callee.
+        // Without a link, keep waiting regardless of the deadline, because the core limits the wait for a callee.
         guard link == nil || resetDeadline?.check(undeliveredByteCount, at: now) == nil else {
             return resetStream()
         }
@@ -212,7 +214,8 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
         }
     }
 
-    /// A callee discards the bytes of a stream that is reset before its program has accepted it.
+    /// Resets the stream once all data has been delivered. A callee would discard the data of a stream that is reset before its
+    /// program accepts it.
     private func resetIfDelivered() {
         guard !isOver, isInputOver || link == nil, undeliveredByteCount == 0 else { return }
         resetStream()
@@ -242,7 +245,7 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
         return true
     }
 
-    // MARK: From the peer
+    // MARK: Receiving from the peer
 
     func becameSendable() {
         guard link != nil, !isOver else { return }
@@ -267,13 +270,12 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
 
     func receiveReset(_ reason: CloseReason) {
         guard !isOver else { return }
-        // The owner looks up the flow's authorization, which it forgets at the flow's end.
+        // Close the socket first, because the owner needs the flow's authorization for that and discards it when the flow ends.
         closeSocket(after: reason)
         end(reason)
     }
 
-    /// Sends what there is, gives the peer credit for what the socket took, and passes its FIN on once all is
-    /// sent.
+    /// Writes the buffered data to the socket, returns credit to the peer for it, and forwards the peer's FIN once all is written.
     private func flush() {
         guard socket >= 0, !isOver, !isBroken else { return }
         var sent = 0
@@ -301,12 +303,12 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
         guard peerEnded, !isOutputShut, !isOver else { return }
         isOutputShut = true
         if let stack { stack.finish() } else { Socket.resetOnClose(socket, false) }
-        // If the workload has ended too, the close that follows sends the FIN.
+        // Skip the shutdown if the workload has also finished, because the close that follows sends the FIN.
         if !isInputOver { shutdown(socket, Int32(SHUT_WR)) }
         endIfFinished()
     }
 
-    // MARK: The end
+    // MARK: Closing
 
     private func endIfFinished() {
         guard isInputOver, isOutputShut, !isOver else { return }
@@ -323,7 +325,7 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
         owner.flowEnded(self, reason)
     }
 
-    /// The stream is gone. The bytes that have arrived are still delivered if the reason allows it.
+    /// Closes the socket after its stream has ended. Data that has already arrived is still delivered if `reason` allows it.
     private func closeSocket(after reason: CloseReason) {
         guard socket >= 0 else { return }
         guard !isBroken, let remainder = ClosingSocket.Remainder(output, hasEnd: peerEnded, after: reason)
@@ -337,7 +339,7 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
         owner.finish(closing, of: handle)
     }
 
-    /// Unsent bytes are dropped and the workload's socket reports ECONNRESET.
+    /// Resets the socket, so that unsent data is dropped and the workload gets ECONNRESET.
     private func abortSocket() {
         guard socket >= 0 else { return }
         output = []

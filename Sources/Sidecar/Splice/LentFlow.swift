@@ -1,6 +1,6 @@
-// An outbound flow whose connection is lent to the callee's sidecar, which copies its bytes.
+// An outbound flow whose socket is shared with (lent to) the callee's sidecar, which copies its data.
 //
-// This sidecar can still end the flow, at once and alone, and read the kernel's byte counts.
+// This sidecar can still close the flow immediately on its own, and read the kernel's byte counts.
 
 import CLinuxShims
 import Glibc
@@ -14,7 +14,7 @@ import Transport
 final class LentFlow: ConnectionFlow, FlowMeter {
     let handle: FlowHandle
     private unowned let owner: any FlowOwner
-    /// -1 once it is closed.
+    /// The socket's descriptor, or -1 once it is closed.
     private(set) var socket: Int32
     private var link: (any StreamLink)?
     private var stream = StreamID(number: 0)
@@ -22,7 +22,7 @@ final class LentFlow: ConnectionFlow, FlowMeter {
     /// The final byte counts.
     private var counted: (sent: UInt64, received: UInt64)?
 
-    /// - Parameter socket: the workload's connection, the flow's from now on.
+    /// Creates a flow that takes ownership of `socket`, the workload's connection.
     init(_ socket: Int32, handle: FlowHandle, owner: any FlowOwner) {
         self.socket = socket
         self.handle = handle
@@ -31,11 +31,12 @@ final class LentFlow: ConnectionFlow, FlowMeter {
 
     deinit { if socket >= 0 { close(socket) } }
 
-    /// Call it before the socket is lent.
+    /// Attaches the flow to its stream. Must be called before the socket is passed to the callee's sidecar.
     func join(_ link: any StreamLink, _ stream: StreamID) {
         self.link = link
         self.stream = stream
-        // A sidecar of an earlier release takes this option for a reset by this one, and never clears it.
+        // Clear reset-on-close for a peer from an earlier release, which would mistake the option for a reset by this sidecar and
+        // never clear it.
         if !link.finishesStreams { Socket.resetOnClose(socket, false) }
     }
 
@@ -43,7 +44,7 @@ final class LentFlow: ConnectionFlow, FlowMeter {
         guard socket >= 0 else { return }
         counted = counted ?? count()
         link = nil
-        // The other sidecar has sent the FIN, or this sidecar's program has exited.
+        // Don't reset a finished flow: the other sidecar has sent the FIN, or this sidecar's program has exited.
         if reason != .finished { _ = mesh_reset(socket) }
         close(socket)
         socket = -1
@@ -58,7 +59,7 @@ final class LentFlow: ConnectionFlow, FlowMeter {
             undeliveredByteCount == 0
         else { return false }
         link.reset(stream, .finished)
-        // The account that would say so isn't awaited.
+        // Create the final account locally instead of waiting for the callee's sidecar to send it.
         account = FlowAccount(hasCallerEnded: !Socket.hasFailed(socket), answerLatency: nil)
         receiveReset(.finished)
         return true
@@ -70,7 +71,7 @@ final class LentFlow: ConnectionFlow, FlowMeter {
     var bytesReceived: UInt64 { (counted ?? count()).received }
     var answerLatency: MonotonicTime.Duration? { account?.answerLatency }
 
-    /// The bytes that the workload has sent and received.
+    /// Returns the number of bytes that the workload has sent and received, from the kernel's counters.
     private func count() -> (sent: UInt64, received: UInt64) {
         guard let (toWorkload, fromWorkload, end) = read() else { return (0, 0) }
         let hasEnded =
@@ -86,14 +87,14 @@ final class LentFlow: ConnectionFlow, FlowMeter {
         return (toWorkload, fromWorkload, end)
     }
 
-    // MARK: From the peer
+    // MARK: Receiving from the peer
 
     func receive(_ bytes: ByteBuffer) {}
     func receiveDatagram(_ bytes: ByteBuffer) {}
     func receiveEnd() {}
     func becameSendable() {}
 
-    /// The other sidecar passes nothing on any more.
+    /// Records the final byte counts when the callee's sidecar reports that it has stopped forwarding.
     func receiveAccount(_ account: FlowAccount) {
         self.account = account
         if socket >= 0 { counted = count() }

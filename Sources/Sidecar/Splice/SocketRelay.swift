@@ -1,12 +1,12 @@
-// Copies bytes between two connected sockets of this host, on the event loop.
+// Copies bytes between two connected sockets on this host, on the event loop.
 //
 // Theory of operation
 //
 //       caller ──┐ recv, send ┌──▶ callee
 //              ◀─└────────────┘◀──
 //
-//   Bytes that one side doesn't take wait with that side, and the other isn't read meanwhile. A FIN passes through. If one side
-//   fails, its remaining bytes are read, and a `ClosingSocket` delivers them to the other side before the reset.
+//   Data that one side can't accept is buffered, and the other side isn't read meanwhile. A FIN is forwarded. If one side fails,
+//   its remaining data is read, and a `ClosingSocket` delivers it to the other side before the reset.
 
 import Glibc
 import NIOCore
@@ -14,27 +14,27 @@ import SystemIO
 import Transport
 
 protocol SocketRelayDelegate: AnyObject {
-    /// Returns false to stop the relay before these bytes are passed on.
+    /// Called before `count` bytes are forwarded. Returns false to stop the relay instead.
     func relay(admits count: Int, from side: SocketRelay.Side) -> Bool
-    /// Both directions have ended with a FIN. The sockets are still open.
+    /// Called when both directions have ended with a FIN. The sockets are still open.
     func relayFinished()
-    /// The relay has stopped, and its sockets are still open.
+    /// Called when one side has failed and the relay has stopped. The sockets are still open.
     ///
-    /// - Parameter error: the errno that was taken from the socket, or 0.
+    /// - Parameter error: the errno that was read from the socket, or 0.
     func relayFailed(at side: SocketRelay.Side, error: Int32)
 }
 
 final class SocketRelay {
     final class Side: SocketHandler {
         fileprivate unowned var relay: SocketRelay!
-        /// -1 before it has come, and once it is closed.
+        /// The socket's descriptor, or -1 before it has been supplied and after it is closed.
         fileprivate(set) var descriptor: Int32 = -1
-        /// The socket's FIN was read and passed on.
+        /// Whether this socket's FIN has been read and forwarded.
         fileprivate(set) var hasEnded = false
-        /// Bytes that the socket hasn't taken yet.
+        /// The data that hasn't been written to this socket yet.
         fileprivate(set) var unsent = PortProxyBuffer()
         fileprivate var hasInput = false
-        /// An end or an urgent byte is ahead, so a short read isn't the last one.
+        /// Whether an EOF or urgent byte is pending, in which case a short read doesn't mean that the socket is drained.
         fileprivate var readsUntilEmpty = false
         fileprivate var isWatched = false
         fileprivate var watchesRoom = false
@@ -50,12 +50,13 @@ final class SocketRelay {
 
     let caller = Side()
     let callee = Side()
-    /// The delegate owns the relay, and calls `close` before it releases it.
+    /// The delegate, which owns the relay and must call `close` before releasing it.
     unowned var delegate: (any SocketRelayDelegate)!
     private let events: SocketEvents
     private var isMoving = true
 
-    /// Both sockets are connected, non-blocking, reset on close, and the relay's from now on.
+    /// Creates a relay that takes ownership of the callee's socket. Both sockets must be connected, non-blocking and set to reset
+    /// on close.
     init(callee socket: Int32, events: SocketEvents) {
         self.events = events
         callee.descriptor = socket
@@ -65,7 +66,7 @@ final class SocketRelay {
 
     func start(caller socket: Int32) {
         caller.descriptor = socket
-        // A caller mostly sends first, and its bytes arrive with the connection.
+        // Assume that input is waiting, because a caller usually sends first and its data arrives with the connection.
         caller.hasInput = true
         pump(caller, callee)
         for side in [caller, callee] where isMoving {
@@ -76,18 +77,18 @@ final class SocketRelay {
 
     private func other(than side: Side) -> Side { side === caller ? callee : caller }
 
-    // MARK: Bytes
+    // MARK: Forwarding data
 
     private func ready(_ from: Side, _ happened: UInt32) {
         guard isMoving else { return }
-        // The delegate may end its flow in any of its calls.
+        // Retain the delegate, because it may end its flow and be released during any callback.
         let owner: any SocketRelayDelegate = delegate
         defer { withExtendedLifetime(owner) {} }
         let to: Side = other(than: from)
         if happened & SocketEvents.failed != 0, Socket.hasFailed(from.descriptor) { return fail(from, 0) }
         if happened & SocketEvents.output != 0, !from.unsent.isEmpty {
             guard from.unsent.send(to: from.descriptor) else { return fail(from, errno) }
-            // The other side was waiting for this.
+            // Resume reading from the other side, which was paused while this buffer was full.
             if from.unsent.isEmpty { pump(to, from) }
         }
         if happened & ~SocketEvents.output != 0 { from.hasInput = true }
@@ -95,12 +96,13 @@ final class SocketRelay {
         pump(from, to)
     }
 
-    /// Passes on what there is, while the other side takes it.
+    /// Forwards data from one side to the other, while there is input and the destination accepts it.
     private func pump(_ from: Side, _ to: Side) {
         let room = events.scratch
         var passed = 0
         while from.hasInput, !from.hasEnded, to.unsent.isEmpty, isMoving {
-            // A socket that always has more input yields to the others. Its first `watch` tells of the rest, too.
+            // Yield, so that a busy socket can't starve the others. If it isn't polled yet, the first `watch` reports the
+            // remaining input.
             guard passed < SocketEvents.turnBytes else {
                 if from.isWatched { events.watchAgain(from.descriptor, room: from.watchesRoom) }
                 return
@@ -125,7 +127,8 @@ final class SocketRelay {
         }
     }
 
-    /// - Parameter isLast: a FIN follows at once, and leaves in one packet with these bytes.
+    /// Writes `bytes` to `side`, buffering what doesn't fit. If `isLast` is true, a FIN follows immediately and is sent in the
+    /// same packet.
     private func pass(_ bytes: UnsafeRawBufferPointer, to side: Side, isLast: Bool) {
         let flags = SocketEvents.sendFlags(isLast: isLast)
         let sent = send(side.descriptor, bytes.baseAddress, bytes.count, flags)
@@ -137,12 +140,12 @@ final class SocketRelay {
         if side.isWatched { events.watchAgain(side.descriptor, room: true) }
     }
 
-    // MARK: The end
+    // MARK: Closing
 
-    /// Handles one side's FIN, once the other side has all its bytes.
+    /// Forwards one side's FIN, after the other side has received all of its data.
     private func ended(_ from: Side, _ to: Side) {
         from.hasEnded = true
-        // The callee's socket has no other owner, so the close that follows sends its FIN.
+        // The callee's socket isn't shared with another process, so the close that follows is enough to send its FIN.
         if to.hasEnded, to === callee {
             Socket.resetOnClose(to.descriptor, false)
         } else {
@@ -167,12 +170,12 @@ final class SocketRelay {
         }
     }
 
-    /// Stops the relay, reads all that `source` has left, and takes the other socket out of the relay.
+    /// Stops the relay, drains `source`, and moves the other socket into a `ClosingSocket`.
     ///
     /// - Parameters:
-    ///   - error: the errno that was taken from `source`, or 0.
-    ///   - isReset: whether a reset follows even a complete stream.
-    /// - Returns: the other socket with its remaining bytes, not started yet; nil if the delegate doesn't admit them.
+    ///   - error: the errno that was read from `source`, or 0.
+    ///   - isReset: whether to end with a reset even if the stream is complete.
+    /// - Returns: the `ClosingSocket`, not yet started, or nil if the delegate rejects the remaining data.
     func takeRemainder(of source: Side, error: Int32, isReset: Bool) -> ClosingSocket? {
         stop()
         let sink: Side = other(than: source)
@@ -189,13 +192,13 @@ final class SocketRelay {
         return ClosingSocket(sink.descriptor, remainder, isFinished: source.hasEnded, events: events)
     }
 
-    /// Closes the sockets that the relay still has. Without `isReset`, only one that hasn't sent its FIN is reset.
+    /// Closes the sockets that the relay still owns. Unless `isReset` is true, only a socket that hasn't sent its FIN is reset.
     func close(isReset: Bool) {
         isMoving = false
         for side in [caller, callee] {
             side.unsent.clear()
             guard side.descriptor >= 0 else { continue }
-            // A lent socket has a second owner, and stays in the kernel's list when it is closed.
+            // Remove the caller's socket from epoll explicitly, because another sidecar also has it open and closing it here wouldn't.
             if side.isWatched, side === caller {
                 events.unwatch(side.descriptor)
             } else {

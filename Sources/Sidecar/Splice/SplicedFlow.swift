@@ -1,8 +1,8 @@
-// A flow from a caller on this host, whose sidecar has lent its connection: a `SocketRelay` passes the bytes from one program's
-// socket to the other's, in this process alone.
+// An inbound flow from a caller on this host, whose sidecar has passed its socket to this one. A `SocketRelay` copies the data
+// between the two programs' sockets, entirely in this process.
 //
-// The caller's socket has two owners, so a close here ends nothing. Its FIN is sent by shutdown(2), and its reset by its own
-// sidecar, which hears of it on the stream. If that sidecar has reset the socket first, this flow waits for its reason.
+// Both sidecars hold the caller's socket, so closing it here has no effect. Its FIN is sent with shutdown(2), and its reset by
+// the caller's sidecar, which is notified on the stream. If that sidecar resets the socket first, this flow waits for the reason.
 
 import Glibc
 import Identity
@@ -20,12 +20,13 @@ final class SplicedFlow: ConnectionFlow, SocketRelayDelegate {
     private let relay: SocketRelay
     private var link: (any StreamLink)?
     private var stream = StreamID(number: 0)
-    /// Delivers the last bytes of a program that has reset its connection.
+    /// The socket that is still delivering the remaining data of a program that has reset its connection.
     private var closing: (socket: ClosingSocket, isCallee: Bool)?
-    /// Reported, or cut: nothing more is said about this flow.
+    /// Whether the flow has ended or been cut, so that nothing more is reported about it.
     private var isOver = false
 
-    /// - Parameter socket: the callee's connection, non-blocking and reset on close. The flow takes ownership.
+    /// Creates a flow that takes ownership of `socket`, the connection to the callee, which must be non-blocking and set to reset
+    /// on close.
     init(
         _ socket: Int32, handle: FlowHandle, permit: FlowPermit, owner: any FlowOwner, events: SocketEvents
     ) {
@@ -49,10 +50,10 @@ final class SplicedFlow: ConnectionFlow, SocketRelayDelegate {
         relay.start(caller: descriptor)
     }
 
-    // MARK: From the relay
+    // MARK: SocketRelayDelegate conformance
 
     func relay(admits count: Int, from side: SocketRelay.Side) -> Bool {
-        // The core revokes the permit before `cut` delivers the rest, which its owner authorizes separately.
+        // Skip the permit after a cut: the core has already revoked it, and the owner authorizes the remaining data separately.
         guard !isOver else { return true }
         if side === relay.caller ? permit.admitReceived(count) : permit.admitSent(count) { return true }
         end(.policy)
@@ -64,7 +65,8 @@ final class SplicedFlow: ConnectionFlow, SocketRelayDelegate {
     func relayFailed(at side: SocketRelay.Side, error: Int32) {
         let isCaller: Bool = side === relay.caller
         if isCaller, Socket.wasResetLocally(side.descriptor) {
-            // A complete stream may still be delivered, depending on the reason that follows.
+            // Keep the relay open if the caller's stream is complete, because the close reason that follows may still allow
+            // delivering it.
             if !side.hasEnded { relay.close(isReset: true) }
             return
         }
@@ -98,7 +100,7 @@ final class SplicedFlow: ConnectionFlow, SocketRelayDelegate {
         return true
     }
 
-    // MARK: The end
+    // MARK: Closing
 
     private func end(_ reason: CloseReason) {
         guard !isOver else { return }
@@ -112,7 +114,7 @@ final class SplicedFlow: ConnectionFlow, SocketRelayDelegate {
         link = nil
         owner.flowEnded(self, reason)
         closing.take()?.socket.abort()
-        // The caller's socket is reset once its own sidecar closes it, too; by the kernel, should that one be gone.
+        // The caller's socket is reset once its own sidecar also closes it, or by the kernel if that sidecar has exited.
         relay.close(isReset: reason != .finished)
     }
 
@@ -125,7 +127,8 @@ final class SplicedFlow: ConnectionFlow, SocketRelayDelegate {
         relay.close(isReset: !reason.allowsDelivery)
     }
 
-    /// The caller's program may have exited while its last bytes were still here.
+    /// Returns a socket that delivers the caller's remaining data to the callee, because the caller may have exited with data
+    /// still in transit.
     private func remainderForCallee(after reason: CloseReason) -> ClosingSocket? {
         guard reason.allowsDelivery else { return nil }
         if let closing { return closing.isCallee ? self.closing.take()?.socket : nil }
@@ -133,7 +136,7 @@ final class SplicedFlow: ConnectionFlow, SocketRelayDelegate {
         return relay.takeRemainder(of: relay.caller, error: 0, isReset: reason == .workloadReset)
     }
 
-    // MARK: From the peer
+    // MARK: Receiving from the peer
 
     func receive(_ bytes: ByteBuffer) {}
     func receiveDatagram(_ bytes: ByteBuffer) {}
@@ -142,7 +145,7 @@ final class SplicedFlow: ConnectionFlow, SocketRelayDelegate {
 
     func receiveReset(_ reason: CloseReason) {
         guard !isOver else { return }
-        // The owner looks up the flow's authorization, which it forgets at the flow's end.
+        // Cut first, because the owner needs the flow's authorization for the remaining data and discards it when the flow ends.
         cut(reason)
         owner.flowEnded(self, reason)
     }

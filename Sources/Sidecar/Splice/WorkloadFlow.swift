@@ -4,62 +4,61 @@ import Primitives
 import SidecarProtocol
 import Transport
 
-/// The session's side of a stream.
+/// The transport that carries a flow's stream, such as a session with a peer.
 protocol StreamLink: AnyObject {
-    /// False: it holds these bytes, and wants no more before `becameSendable`.
+    /// Queues `bytes` on the stream. Returns false if the caller should wait for `becameSendable` before writing more.
     func write(_ bytes: ByteBuffer, on stream: StreamID) -> Bool
     func writeDatagram(_ bytes: ByteBuffer, on stream: StreamID, port: UInt16?)
     func finish(_ stream: StreamID)
     func reset(_ stream: StreamID, _ reason: CloseReason)
     func consumed(_ count: Int, on stream: StreamID)
     func send(_ frame: ControlFrame)
-    /// Whether the callee's program has taken the connection.
+    /// Returns whether the callee's program has accepted the connection.
     func isAccepted(_ stream: StreamID) -> Bool
-    /// The bytes that were written and still wait in the link.
+    /// Returns the number of bytes that were written to the stream but are still queued in the link.
     func queuedByteCount(on stream: StreamID) -> Int
-    /// Whether the peer delivers a stream whose end it has after this sidecar is gone.
+    /// Whether the peer finishes delivering a fully received stream even after this sidecar has exited.
     var finishesStreams: Bool { get }
 }
 
 extension PeerLink: StreamLink {}
 
-/// A flow of the workload, as the event loop holds it: a TCP connection or a UDP association, spliced onto a stream of a session.
-/// Everything happens on the event loop.
+/// A TCP connection or UDP association of the workload, spliced onto a stream of a peer session. Used only on the event loop.
 protocol WorkloadFlow: StreamEnd {
     var handle: FlowHandle { get }
 
-    /// The flow's bytes may move from now on, as `stream` of `link`, which checks the permit.
+    /// Attaches the flow to `stream` of `link`, after which its data may be forwarded. The link checks the flow's permit.
     func join(_ link: any StreamLink, _ stream: StreamID)
 
-    /// Ends the flow, by a decision of this sidecar or a reset of the peer's. Nothing is reported any more. The workload sees
-    /// a reset immediately, unless the reason `allowsDelivery`.
+    /// Closes the flow because of this sidecar's decision or a peer's reset, without reporting it to the owner. The workload sees
+    /// a reset immediately, unless the reason's `allowsDelivery` is true.
     func cut(_ reason: CloseReason)
 }
 
-/// A TCP connection, whose bytes may outlast the program that wrote them.
+/// A TCP flow, which may still have data to deliver after the program that wrote it has exited.
 protocol ConnectionFlow: WorkloadFlow {
-    /// The program's bytes that would be lost if this sidecar exited now, apart from those in the link's socket.
+    /// The number of the program's bytes that would be lost if this sidecar exited now, excluding those in the link's socket.
     var undeliveredByteCount: Int { get }
 
-    /// Ends the flow of an exited program as finished, if its bytes and its FIN no longer need this sidecar.
+    /// Closes the flow of an exited program if its data and FIN no longer need this sidecar. Returns whether it did.
     func finishIfDelivered() -> Bool
 }
 
-/// A flow of datagrams, which ends by not being used.
+/// A UDP flow, which is closed after a period of inactivity.
 protocol Association: WorkloadFlow {
-    /// When the last datagram came or went.
+    /// When the last datagram was sent or received.
     var lastUse: MonotonicTime { get }
 
-    /// Ends it as idle, at both ends.
+    /// Closes the association as idle, at both ends.
     func expire()
 }
 
-/// The owner of the flows.
+/// The object that owns flows, and is notified when they end.
 protocol FlowOwner: AnyObject {
-    /// The workload, or the peer's, ended the flow. Called once a flow, and never after `cut`.
+    /// Called when the local or remote workload has ended the flow. Called once per flow, and never after `cut`.
     func flowEnded(_ flow: any WorkloadFlow, _ reason: CloseReason)
 
-    /// Starts a socket that outlasts its flow. Called before the flow's end is reported, or during `cut`.
+    /// Starts a `ClosingSocket` that delivers a flow's remaining data. Called before the flow's end is reported, or during `cut`.
     func finish(_ socket: ClosingSocket, of flow: FlowHandle)
 }
 

@@ -1,13 +1,12 @@
-// Channels between workloads, as the event loop holds them: a stream for each subscriber's sidecar, and for each
-// publisher's.
+// Routes pub/sub channels between workloads, with one stream to each subscriber's sidecar and one from each publisher's.
 //
 // Theory of operation
 //
-//   PUBLISH ── state's process ──▶ hub ──▶ a sender each ──▶ stream ──▶ the other sidecar
-//   program ◀── its SUBSCRIBE ◀── state's process ◀── a receiver each ◀── stream ◀── the other sidecar
+//   PUBLISH ── state process ──▶ hub ──▶ one sender per stream ──▶ stream ──▶ the other sidecar
+//   program ◀── its SUBSCRIBE ◀── state process ◀── one receiver per stream ◀── stream ◀── the other sidecar
 //
-//   The core decides on each stream, as on a flow. A publisher's sidecar gets credit for what the state here
-//   has taken, so that what waits anywhere is bounded.
+//   The core authorizes each stream like a flow. A publisher's sidecar gets credit only for messages that the local state process
+//   has accepted, which bounds all buffering.
 
 import Identity
 import Logging
@@ -25,22 +24,22 @@ final class ChannelHub: TurnHandler {
     struct Counts {
         var published: UInt64 = 0
         var heard: UInt64 = 0
-        /// Messages published here that subscribers missed.
+        /// The number of messages published here that subscribers missed.
         var missed: UInt64 = 0
-        /// Messages of other publishers that this program missed.
+        /// The number of other publishers' messages that this program missed.
         var unheard: UInt64 = 0
-        /// Messages that the domain's policy denied, in either direction.
+        /// The number of messages that the domain's policy denied, in either direction.
         var denied: UInt64 = 0
     }
 
     private unowned let driver: Driver
     private(set) var subscribers: [FlowHandle: SubscriberStream] = [:]
     private(set) var publishers: [FlowHandle: PublisherStream] = [:]
-    /// The counts of streams that have ended.
+    /// The accumulated counts of streams that have closed.
     private var past = Counts()
-    /// For each stream, the rules whose denials of messages are recorded already.
+    /// The policy rules for which a denial has already been recorded, for each stream.
     private var denials: [FlowHandle: Set<String>] = [:]
-    /// Messages of this turn, for all subscribers.
+    /// The messages published during this event loop iteration, which are sent to all subscribers at its end.
     private var published: [Message] = []
 
     init(_ driver: Driver) { self.driver = driver }
@@ -103,16 +102,16 @@ final class ChannelHub: TurnHandler {
         end.stateInterest()
     }
 
-    /// Delivers messages to the program's subscribers. `done` is called on the event loop, once they have it.
+    /// Delivers messages to the program's subscribers. `done` is called on the event loop once the state process has handled them.
     func deliver(_ messages: [Message], done: @escaping () -> Void) {
         guard let state = driver.replica.state else { return done() }
         for (channel, text) in messages { state.send(.hear(channel: channel, text: text)) }
         state.role { _ in done() }
     }
 
-    // MARK: Changes and ends
+    // MARK: Reconfiguring and closing
 
-    /// Another configuration is in force; what it forbids whole has been cut.
+    /// Applies the new configuration's channel lists to the open streams. Streams that it forbids entirely have already been cut.
     func adapt() {
         let configuration = driver.core.configuration
         for stream in subscribers.values {
@@ -124,10 +123,10 @@ final class ChannelHub: TurnHandler {
         }
     }
 
-    /// The core has ended the flow.
+    /// Removes a stream that the core has closed.
     func cut(_ id: FlowHandle) { _ = forget(id) }
 
-    /// The peer has ended the flow, or has sent invalid bytes.
+    /// Removes a stream that the peer has closed or corrupted, and notifies the core.
     func ended(_ id: FlowHandle, _ reason: CloseReason) {
         if forget(id) { driver.feed(.flowEnded(id, reason)) }
     }
@@ -144,7 +143,8 @@ final class ChannelHub: TurnHandler {
         return true
     }
 
-    /// Whether the policy lets a message pass. A stream's first denial, or would-be denial, is recorded.
+    /// Returns whether the policy allows a message on `channel`. The first denial or would-be denial by each rule on a stream is
+    /// recorded.
     func isAllowed(_ channel: [UInt8], on id: FlowHandle, _ verdicts: inout ChannelVerdicts) -> Bool {
         guard driver.core.namesChannels else { return true }
         return verdicts.isAllowed(channel, in: driver.core.decisionEpoch) {
@@ -182,7 +182,7 @@ extension ChannelHub.Counts {
     }
 }
 
-/// Leads to the sidecar of a subscriber.
+/// A stream that sends this workload's channel messages to a subscriber's sidecar.
 final class SubscriberStream: StreamEnd {
     let peer: WorkloadName
     var sender: ChannelSender
@@ -246,7 +246,7 @@ final class SubscriberStream: StreamEnd {
     func receiveReset(_ reason: CloseReason) { hub.ended(id, reason) }
 }
 
-/// Comes from the sidecar of a publisher.
+/// A stream that receives channel messages from a publisher's sidecar.
 final class PublisherStream: StreamEnd {
     let peer: WorkloadName
     var receiver: ChannelReceiver
@@ -268,7 +268,7 @@ final class PublisherStream: StreamEnd {
         self.stream = stream
     }
 
-    /// The message is short, and the link buffers bytes that have no credit.
+    /// Tells the publisher which channels to send. Backpressure is ignored, because the message is short and the link buffers it.
     func stateInterest() { _ = link?.write(ByteBuffer(bytes: receiver.interest), on: stream) }
 
     func receive(_ bytes: ByteBuffer) {

@@ -15,17 +15,17 @@ import Workloads
 final class LocalReplica {
     private let driver: Driver
     private var stateSlot: StateSlot?
-    /// How this replica creates or joins a strong state's group.
+    /// How this replica creates or joins the consensus group of a strongly consistent state; nil for an eventual state.
     private var bootstrap: GroupFile.Beginning?
     private(set) var isLeader = false
     private(set) var stateTrouble: GroupTrouble?
     private(set) var state: StateService?
-    /// True until the state has read its files, or the launch stops waiting for that.
+    /// Whether the state store is still loading its files and the launch is still waiting for that.
     private(set) var isLoading = false
 
     init(_ driver: Driver) { self.driver = driver }
 
-    /// Whether the state is strong, or this replica is a witness.
+    /// Whether the state is strongly consistent, or this replica is a witness in such a group.
     var isStrong: Bool { bootstrap != nil }
 
     var hasSlot: Bool { stateSlot != nil }
@@ -115,7 +115,7 @@ final class LocalReplica {
             stopWaiting()
         case .leads(let leads):
             isLeader = leads
-            // A leader has the group on its disk.
+            // Confirm the group, because a replica that has become leader has stored it on disk.
             if leads, case .founds = bootstrap { confirmGroup() }
         case .told(let text):
             driver.logger.notice("\(text)")
@@ -126,8 +126,8 @@ final class LocalReplica {
         }
     }
 
-    /// Handles the exit of the state process. This fails a launch; a running program only loses its
-    /// connections to the state.
+    /// Handles the exit of the state process. During startup this fails the launch; a running program only loses its connections
+    /// to the state store.
     private func handleExit(_ why: String?) {
         isLeader = false
         let text =
@@ -156,7 +156,7 @@ final class LocalReplica {
             driver.logger.error(
                 "timed out saving the state to disk; the next start will recover from the log")
         }
-        // An exiting sidecar needs no further cleanup.
+        // Skip the remaining cleanup if the sidecar is exiting anyway.
         guard driver.stage != .stopping else { return }
         state.release()
         stateSlot = nil

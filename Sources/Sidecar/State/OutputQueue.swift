@@ -1,14 +1,14 @@
 import Primitives
 
-/// Bytes on their way to one client, in pieces: sent pieces are freed, and the waiting bytes aren't moved.
+/// A queue of bytes to send to one client. It is stored in chunks, so that sent data is freed without moving the rest.
 struct OutputQueue {
-    /// The piece that is being sent, and how much of it is gone.
+    /// The chunk that is being sent. `sent` is the number of its bytes already sent.
     private var first: [UInt8] = []
     private var sent = 0
-    /// Pieces behind it; those before `next` are gone.
+    /// The chunks queued after `first`. Those before index `next` have already been consumed.
     private var others: [[UInt8]] = []
     private var next = 0
-    /// Bytes that wait.
+    /// The number of bytes waiting to be sent.
     private(set) var count = 0
 
     var isEmpty: Bool { count == 0 }
@@ -25,9 +25,9 @@ struct OutputQueue {
         }
     }
 
-    /// Lets `send` have the bytes that come next, and forgets as many as it says that it took.
+    /// Passes the next bytes to `send`, and removes as many as it reports having sent.
     ///
-    /// - Returns: what `send` returned.
+    /// - Returns: the result of `send`.
     mutating func send(_ send: (UnsafeRawBufferPointer) -> Int) -> Int {
         let taken = first.withUnsafeBytes { send(UnsafeRawBufferPointer(rebasing: $0[sent...])) }
         guard taken > 0 else { return taken }
@@ -45,7 +45,7 @@ struct OutputQueue {
         first = []
         swap(&first, &others[next])
         next += 1
-        // Compacts the array once half of its pieces have been sent.
+        // Compact the array once half of its chunks have been sent.
         if next * 2 >= others.count {
             others.removeSubrange(..<next)
             next = 0

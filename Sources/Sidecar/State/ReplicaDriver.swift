@@ -1,4 +1,4 @@
-// The shell around a replica: what it decides is carried out here, on the state's thread.
+// The I/O driver of a replica, which performs the replica's effects on the state thread.
 
 import Glibc
 import Identity
@@ -9,12 +9,12 @@ import SystemIO
 import Transport
 import Workloads
 
-/// A replica's shell, whatever the kind of the replica.
+/// A type-erased driver for either kind of replica.
 protocol ReplicaDriving: StateLoopOwner {
     func start()
 }
 
-/// `@unchecked Sendable`: made and used on the state's thread, apart from the disk's outcomes, which are posted.
+/// `@unchecked Sendable`: created and used only on the state thread. Disk results are posted to that thread.
 final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Sendable {
     private let loop: StateLoop
     private let reporter: StateReporter
@@ -23,19 +23,19 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
     private let scripts: ScriptWait
     private var replica: Replica
     private var disk: StateDisk?
-    /// For background jobs that clients wait for, and for the others.
+    /// The background worker threads: `urgent` for jobs that clients are waiting for, and `other` for the rest.
     private var workers: (urgent: StateWorker, other: StateWorker)?
-    /// Jobs that the disk's thread has, or whose outcomes are on their way.
+    /// The number of disk jobs that have been submitted but whose results haven't been handled yet.
     private var jobs = 0
-    /// A disk job that this thread does itself, once all answers of the turn are written.
+    /// A disk job that this thread will run itself, after the current iteration's replies have been written.
     private var ownJob: DiskJob?
     /// How long the disk took for the last job.
     private var lastDuration = MonotonicTime.Duration.seconds(1)
     private var effects: [StateReplica.Effect] = []
-    /// Other workloads subscribe.
+    /// Whether other workloads subscribe to this workload's channels.
     private var isWatched = false
     private var isReady = false
-    /// The memory that the workload's config grants its state, in bytes.
+    /// The memory limit that the workload's config sets for its state store, in bytes.
     let memory: Int
 
     init(_ settings: StateSettings, _ replica: Replica, in around: StateDependencies) {
@@ -70,7 +70,7 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
         }
     }
 
-    /// Others hear meanwhile that this replica lives, however long a command takes.
+    /// Runs `body` with keepalives enabled, so that other replicas know that this one is alive however long a command takes.
     private func work(_ body: (Now) -> Void) {
         let now = Now.current()
         pulse?.begins(at: now.monotonic)
@@ -80,7 +80,7 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
     func start() {
         replica.open(at: Now.current(), effects: &effects)
         carryOut()
-        // Takes the requests that came with the settings.
+        // Handle any requests that arrived together with the settings.
         loop.post { self.takeRequests() }
     }
 
@@ -90,8 +90,8 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
         carryOut()
     }
 
-    /// Runs a quick commit on this thread: waking the disk's thread and being woken takes as long as a quick disk's sync, and
-    /// this thread would only wait for it.
+    /// Schedules a disk job. A commit runs on this thread if the disk is fast, because a round trip to the disk thread would take
+    /// as long as the sync, and this thread would only wait.
     private func perform(_ job: DiskJob) {
         if jobs == 0, ownJob == nil, job.isCommit, lastDuration < replica.syncTimeout {
             ownJob = job
@@ -153,10 +153,10 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
     var wantsOutcomes: Bool { replica.wantsOutcomes }
     func nextDeadline() -> MonotonicTime? { replica.nextDeadline(at: Now.current()) }
 
-    // MARK: The sidecar
+    // MARK: Requests from the sidecar
 
     func readSidecar() {
-        // A long command leaves a backlog of messages, which is read before any replica is given up.
+        // Read repeatedly, so that the backlog left by a long command is processed before any replica is declared dead.
         for _ in 0..<64 {
             let input = reporter.channel.fill()
             guard input != .end else { return end() }
@@ -204,7 +204,7 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
     }
 
     private func carryOut() {
-        // An effect's outcome comes later, by the loop.
+        // Effects don't add to this batch, because their results arrive later through the event loop.
         let batch = effects
         effects.removeAll(keepingCapacity: true)
         for effect in batch {
@@ -223,7 +223,7 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
             case .log(let level, let text): reporter.add(.log(level, "state: \(text)"))
             case .told(let text): reporter.add(.told(text))
             case .troubled(let trouble): reporter.add(.troubled(trouble))
-            // Runs after the answers of this turn.
+            // Exit after this iteration's replies have been written.
             case .closed: loop.post(end)
             }
         }
@@ -231,7 +231,7 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
 }
 
 extension StateSettings {
-    /// On the state's thread.
+    /// Creates the replica and its driver. Must be called on the state thread.
     func makeDriver(_ around: StateDependencies) -> any ReplicaDriving {
         var random = SystemRandomNumberGenerator()
         let now = Now.current()
@@ -241,7 +241,8 @@ extension StateSettings {
         }
         var replica = StateReplica(eventual(seed: random.next()), at: now)
         if workload == WorkloadName.domainStore.description {
-            // This store's past changes may hold plain-text orders that are sealed by now, and a newcomer would be sent them.
+            // Keep no log for absent replicas: the domain store's history may contain plaintext deployment orders that have since
+            // been encrypted, and a new replica would receive them.
             replica.store.absentLogBytesMaximum = 0
             replica.routeMessages()
         }

@@ -1,7 +1,7 @@
-// The state's thread while a long script keeps it: followers are told, and waiting clients are answered BUSY.
+// Keeps the state store responsive while a long script blocks its thread: notifies followers, and replies BUSY to waiting clients.
 //
-// The script runs inside a call of the replica, so nothing here may touch that. A request is taken from its socket only if it is
-// refused. All else stays there until the script has ended.
+// The script runs inside a call to the replica, so nothing here may access the replica. A request is read from its socket only if
+// it is refused; everything else stays there until the script finishes.
 
 import Glibc
 import Primitives
@@ -18,11 +18,11 @@ final class ScriptWait {
     private let loop: StateLoop
     private let reporter: StateReporter
     private let pulse: StateKeepalive?
-    /// When the turn's first script began.
+    /// When the first script of the current event loop iteration started.
     private var since: MonotonicTime?
     private var noticedAt: MonotonicTime?
     private var nextLook = MonotonicTime(nanoseconds: 0)
-    /// The sidecar's requests that were read meanwhile, in their order.
+    /// The sidecar's requests that were read while a script was running, in order.
     private(set) var postponed: ArraySlice<StateRequest> = []
 
     init(loop: StateLoop, reporter: StateReporter, pulse: StateKeepalive?) {
@@ -31,7 +31,7 @@ final class ScriptWait {
         self.pulse = pulse
     }
 
-    /// Called again and again while a script runs.
+    /// Notifies followers and refuses waiting clients as needed. Called repeatedly while a script runs.
     func scriptRuns(beside clients: WaitingClients, at now: MonotonicTime) {
         let duration: MonotonicTime.Duration = now - (since ?? now)
         since = since ?? now
@@ -56,7 +56,7 @@ final class ScriptWait {
     }
 
     func takePostponed() -> StateRequest? {
-        // A slice keeps all its former elements.
+        // Reset the empty slice, because it would otherwise retain all of its former elements.
         defer { if postponed.isEmpty { postponed = [] } }
         return postponed.popFirst()
     }
@@ -67,7 +67,7 @@ final class ScriptWait {
         }
     }
 
-    /// On `slirp` new connections come from the sidecar.
+    /// Reads the sidecar's requests, because with `slirp` new client connections arrive that way. Other requests are postponed.
     private func readSidecar() {
         _ = reporter.channel.fill()
         while let frame = try? reporter.channel.next() {
@@ -76,7 +76,7 @@ final class ScriptWait {
                 if let socket = reporter.channel.takeDescriptor() { loop.adoptLater(socket, from: address) }
             case .listen?: if let socket = reporter.channel.takeDescriptor() { loop.listen(socket) }
             case let request?: postponed.append(request)
-            // The state can't go on behind a message that it has lost.
+            // Shut down on a malformed request, because the state store can't continue after losing a message.
             case nil: postponed.append(.close)
             }
         }
@@ -92,7 +92,7 @@ final class ScriptWait {
         guard recv(socket, &input, bytes, 0) == bytes,
             send(socket, replies, replies.count, Int32(MSG_NOSIGNAL)) == replies.count
         else {
-            // Later replies would be taken for those of the wrong requests.
+            // Close the connection, because later replies would be matched to the wrong requests.
             shutdown(socket, Int32(SHUT_RDWR))
             return
         }

@@ -5,13 +5,13 @@ import StateFiles
 import SystemIO
 import Transport
 
-/// The thread that works a state's directory: jobs go in from the state's thread, outcomes come back in order.
+/// The thread that performs disk I/O for a state store. The state thread submits jobs, and their results are delivered in order.
 ///
-/// A sync that takes long holds up nothing but the jobs behind it. A sync that is quicker than a round trip between two threads
-/// runs on the caller's thread (`performHere`).
+/// A slow sync delays only the jobs behind it. A sync that is faster than a round trip between two threads runs on the caller's
+/// thread instead (`performHere`).
 ///
-/// `@unchecked Sendable`: `queue` and what follows it are touched under `lock` only; the directory belongs to the thread while it
-/// has jobs, and else to the thread that submits them.
+/// `@unchecked Sendable`: `queue` and the flags after it are accessed only under `lock`. The directory is used by the disk thread
+/// while it has jobs, and otherwise by the submitting thread.
 final class StateDisk: @unchecked Sendable {
     private let lock = ThreadLock()
     private var queue: [DiskJob] = []
@@ -21,9 +21,11 @@ final class StateDisk: @unchecked Sendable {
     private var directory: StateDirectory?
     private let deliver: @Sendable (DiskOutcome, MonotonicTime.Duration) -> Void
 
+    /// Starts the disk thread.
+    ///
     /// - Parameters:
-    ///   - directory: given away; nobody else touches it from here on.
-    ///   - deliver: called on the disk's thread with each outcome, and how long the job took.
+    ///   - directory: the data directory, which no other code may use afterwards.
+    ///   - deliver: called on the disk thread with each job's result and duration.
     init(
         directory: StateDirectory, deliver: @escaping @Sendable (DiskOutcome, MonotonicTime.Duration) -> Void
     ) throws(SystemError) {
@@ -39,7 +41,7 @@ final class StateDisk: @unchecked Sendable {
         }
     }
 
-    /// Does a job on the caller's thread. The caller must have received the outcomes of all earlier jobs.
+    /// Performs a job on the caller's thread. The caller must have received the results of all earlier jobs.
     func performHere(_ job: DiskJob) -> (DiskOutcome, MonotonicTime.Duration) {
         guard let directory else {
             preconditionFailure("the state store's data directory was used after it was closed")
@@ -55,7 +57,7 @@ final class StateDisk: @unchecked Sendable {
         return (outcome, MonotonicTime.current() - begun)
     }
 
-    /// Performs what is queued, gives the directory up and ends. False when the time has passed first.
+    /// Performs the queued jobs, releases the directory and stops the thread. Returns false if that takes longer than `duration`.
     func close(atMost duration: MonotonicTime.Duration) -> Bool {
         lock.lock()
         defer { lock.unlock() }
@@ -67,7 +69,7 @@ final class StateDisk: @unchecked Sendable {
         return true
     }
 
-    // MARK: On the thread
+    // MARK: Running on the disk thread
 
     private func run() {
         while let jobs = next() {
@@ -84,7 +86,7 @@ final class StateDisk: @unchecked Sendable {
         }
     }
 
-    /// Nil when the disk is closed and everything is done.
+    /// Waits for and returns the queued jobs, or returns nil once the queue is closed and empty.
     private func next() -> [DiskJob]? {
         lock.lock()
         defer { lock.unlock() }
@@ -98,7 +100,7 @@ final class StateDisk: @unchecked Sendable {
 }
 
 extension DiskJob {
-    /// Whether the job only writes and syncs records, and does nothing that may take longer.
+    /// Whether the job consists only of small writes followed by a sync, with no slower operations.
     var isCommit: Bool {
         let areQuick = operations.allSatisfy { operation in
             switch operation {
@@ -113,6 +115,6 @@ extension DiskJob {
 }
 
 extension Limits {
-    /// The most bytes that the state's thread writes by itself.
+    /// The size of the largest write that the state thread performs itself instead of using the disk thread.
     static let stateQuickJobBytes = 256 << 10
 }

@@ -1,19 +1,19 @@
-// Sends keepalives for the state's thread while that runs a long command (`GroupKeepalive`).
+// Supplies keepalive messages on behalf of the state thread while it is running a long command (`GroupKeepalive`).
 
 import Primitives
 import ReplicatedState
 import Transport
 
-/// `@unchecked Sendable`: everything is touched under `lock` only.
+/// `@unchecked Sendable`: all state is accessed only under `lock`.
 final class StateKeepalive: @unchecked Sendable {
     private let lock = ThreadLock()
     private var pulse: GroupKeepalive?
-    /// Since when the state's thread has had no time to say anything itself.
+    /// When the state thread became too busy to send messages itself, or nil while it is idle.
     private var busySince: MonotonicTime?
-    /// The state's thread waits for its disk.
+    /// Whether the state thread is waiting for the disk.
     private var isAtDisk = false
 
-    // MARK: On the state's thread
+    // MARK: Called on the state thread
 
     func leave(_ pulse: GroupKeepalive?) { lock.withLock { self.pulse = pulse } }
 
@@ -35,7 +35,7 @@ final class StateKeepalive: @unchecked Sendable {
         lock.withLock { pulse?.notices(ofScripts: duration) ?? [] }
     }
 
-    /// The turn is over, and the thread waits for others to say something.
+    /// Records that the state thread has finished its work and is idle again.
     func ends() {
         lock.withLock {
             busySince = nil
@@ -43,9 +43,9 @@ final class StateKeepalive: @unchecked Sendable {
         }
     }
 
-    // MARK: On the process's first thread
+    // MARK: Called on the main thread
 
-    /// The messages to send now on behalf of the busy thread.
+    /// Returns the keepalive messages to send now on behalf of the busy state thread.
     func due(at now: MonotonicTime) -> [(to: InstanceID, message: [UInt8])] {
         lock.withLock {
             guard let pulse, let busySince else { return [] }

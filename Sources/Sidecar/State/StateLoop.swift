@@ -1,19 +1,18 @@
-// The workload's connections to its state: a thread and an epoll of their own.
+// The event loop that serves the workload's connections to its state store, with a dedicated thread and epoll instance.
 //
 // Theory of operation
 //
-//   One thread owns the keyspace, the replicated store and the log, alone and without a lock. It reads the sidecar's
-//   channel itself. The disk's outcomes come as closures through an inbox; a byte in a pipe wakes the thread where it
-//   sleeps.
+//   One thread exclusively owns the keyspace, the replicated store and the log, so they need no lock. It reads the sidecar's
+//   channel itself. Disk results arrive as closures through an inbox, and a byte in a pipe wakes the thread if it is asleep.
 //
-//   One turn: wait; take what has come; read each readable connection once; let the owner end its turn,
-//   which is where replies are released; write. While every reply waits for the disk the thread waits for it
-//   too: so those who ask meanwhile share one turn, and the next sync.
+//   Each iteration (turn) waits, runs the inbox, reads each readable connection once, lets the owner end the turn and release
+//   replies, and then writes. While all replies are waiting for the disk, the thread waits too, so that requests arriving
+//   meanwhile share one turn and the next sync.
 //
-//   Many clients send thousands of requests before they read the first reply. So replies pile up here, up to a
-//   part of the workload's `memory` for all connections together. From there on a connection's requests wait
-//   to be run, and go on to be read, since they are shorter mostly. Where even they are too many, neither end
-//   moves any more: after a while that connection is closed, and the log says why.
+//   Many clients send thousands of requests before reading the first reply. So replies are buffered here, up to a fraction of the
+//   workload's `memory` across all connections. Beyond that, a connection's requests are still read, since they are usually
+//   shorter than replies, but aren't executed. If they also exceed their limit, neither end can make progress. The connection is
+//   then closed after a timeout, and the reason is logged.
 
 import CLinuxShims
 import Glibc
@@ -23,56 +22,56 @@ import ReplicatedState
 import SystemIO
 import Transport
 
-/// The server of the loop's connections. All calls come on the loop's thread.
+/// The server that handles a `StateLoop`'s connections. All methods are called on the loop's thread.
 protocol StateLoopOwner: AnyObject {
-    /// The sidecar's channel has something to read.
+    /// Called when the channel to the sidecar is readable.
     func readSidecar()
-    /// Nil refuses the connection.
+    /// Registers a new connection and returns its ID, or returns nil to refuse it.
     func accepted(from address: String, to local: String) -> ClientID?
     func received(_ bytes: UnsafeRawBufferPointer, from client: ClientID)
-    /// The client doesn't take what was written to it, or takes it again.
+    /// Called when a client stops reading its replies, or resumes.
     func paused(_ client: ClientID, _ isPaused: Bool)
     func wantsInput(from client: ClientID) -> Bool
-    /// The client is gone; nothing can be written to it any more.
+    /// Called when a client has disconnected. Nothing more can be written to it.
     func closed(_ client: ClientID)
-    /// Everything that was there has been handed over.
+    /// Called at the end of each loop iteration, after all available input has been delivered.
     func turnEnded()
-    /// Does the turn's deferred work, now that all has been written. True: another turn follows from it.
+    /// Performs work that was deferred until all replies were written. Returns true if `turnEnded` must be called again.
     func finishTurn() -> Bool
-    /// The connections needn't be read before something else has come.
+    /// Whether reading the connections can wait until posted work or a sidecar message arrives.
     var readsLater: Bool { get }
-    /// Whether posted work that isn't urgent is to be handled at once all the same.
+    /// Whether non-urgent posted work should also wake the loop immediately.
     var wantsOutcomes: Bool { get }
-    /// When `turnEnded` wants to be called at the latest.
+    /// Returns the latest time at which `turnEnded` must be called, or nil if there is no deadline.
     func nextDeadline() -> MonotonicTime?
-    /// The workload's `memory`, in bytes.
+    /// The state store's `memory` limit, in bytes.
     var memory: Int { get }
-    /// The loop closes a client that didn't ask for that.
+    /// Called when the loop disconnects a client on its own initiative.
     func givenUp(_ client: ClientID, because reason: String)
 }
 
-/// `@unchecked Sendable`: the inbox is touched under `lock` only, everything else on the thread.
+/// `@unchecked Sendable`: the inbox is accessed only under `lock`, and all other state only on the loop's thread.
 final class StateLoop: @unchecked Sendable {
     private let lock = ThreadLock()
     private var inbox: [() -> Void] = []
     private var isAsleep = false
-    /// Only urgent work wakes the thread.
+    /// Whether only urgent posted work wakes the sleeping thread.
     private var isPatient = false
 
     private let epoll: Int32
-    /// Reading end, writing end.
+    /// The read and write ends of the pipe that wakes the thread.
     private let pipe: (Int32, Int32)
     private var owner: (any StateLoopOwner)?
-    /// Indexed by descriptor, since the kernel always gives the lowest that is free.
+    /// The connections, indexed by descriptor. The array stays dense because the kernel assigns the lowest free number.
     private var connections: [Connection?] = []
     private var clients: [ClientID: Connection] = [:]
     private var listeners: Set<Int32> = []
-    /// Connections that came while a script ran, and that the owner doesn't know yet.
+    /// The connections that were accepted while a script was running, and haven't been reported to the owner yet.
     private var early: [(socket: Int32, address: String)] = []
     private var touched: [Connection] = []
-    /// Connections that aren't read for now.
+    /// The connections from which reading is currently paused.
     private var halted: [Connection] = []
-    /// Bytes that wait for clients to take them, all together.
+    /// The total number of reply bytes queued for all clients.
     private var unsent = 0
     private var nextCheck = MonotonicTime(nanoseconds: 0)
     private let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: StateLoop.readBytes, alignment: 16)
@@ -81,14 +80,14 @@ final class StateLoop: @unchecked Sendable {
         let descriptor: Int32
         let client: ClientID
         var output = OutputQueue()
-        /// When the client last took some of what waited for it.
+        /// When the client last read some of its queued replies.
         var lastTaken = MonotonicTime(nanoseconds: 0)
         var events: UInt32
         var isTouched = false
         var isHalted = false
         var isDropped = false
         var isPaused = false
-        /// Closes when everything is written.
+        /// Whether to close the connection once all output has been written.
         var isEnding = false
 
         init(descriptor: Int32, client: ClientID, events: UInt32) {
@@ -101,19 +100,20 @@ final class StateLoop: @unchecked Sendable {
     }
 
     static let readBytes = 64 << 10
-    /// The longest delays in milliseconds: of work that isn't urgent, and of reading the connections.
+    /// The maximum delays, in milliseconds, for non-urgent work (`timeoutMaximum`) and for reading the connections
+    /// (`readingLaterMaximum`).
     private static let timeoutMaximum: Int32 = 1
     private static let readingLaterMaximum: Int32 = 10
-    /// Requested though the kernel reports them anyway: an empty mask would take a connection out of the epoll.
+    /// The events that epoll reports anyway. They are requested explicitly, because an empty mask would unregister a connection.
     private static let alwaysReported = UInt32(MESH_READY_ERR | MESH_READY_HUP)
 
-    /// The address that clients have dialled.
+    /// The address to which clients connect.
     private let local: String
     private let sidecar: Int32
-    /// Higher descriptors are left to the state's files.
+    /// The upper bound for client descriptors. Higher ones are reserved for the state store's files.
     private let clientDescriptors: Int
 
-    /// - Parameter descriptors: how many the process may have.
+    /// Creates the loop. `descriptors` is the process's limit on open files.
     init(local: String, sidecar: Int32, descriptors: Int) throws(SystemError) {
         self.local = local
         self.sidecar = sidecar
@@ -130,7 +130,7 @@ final class StateLoop: @unchecked Sendable {
         for other in [pipe.0, sidecar] { _ = mesh_epoll_want(epoll, other, UInt32(MESH_READY_IN), 0) }
     }
 
-    /// - Parameter makeOwner: called on the new thread.
+    /// Starts the loop's thread. `makeOwner` is called on that thread.
     func start(_ makeOwner: @escaping @Sendable (StateLoop) -> any StateLoopOwner) throws(SystemError) {
         try startThread(named: "mesh-state", stackBytes: 1 << 20) {
             self.owner = makeOwner(self)
@@ -138,11 +138,11 @@ final class StateLoop: @unchecked Sendable {
         }
     }
 
-    // MARK: From any thread
+    // MARK: Callable from any thread
 
-    /// Runs `work` on the loop's thread, in order.
+    /// Runs `work` on the loop's thread, in the order posted.
     ///
-    /// - Parameter isUrgent: false: it may wait for the thread's next turn, unless the owner wants it.
+    /// - Parameter isUrgent: if false, the work may wait for the next iteration, unless the owner's `wantsOutcomes` is true.
     func post(isUrgent: Bool = true, _ work: @escaping @Sendable () -> Void) {
         lock.lock()
         inbox.append(work)
@@ -152,15 +152,15 @@ final class StateLoop: @unchecked Sendable {
         if mustWake { _ = Glibc.write(pipe.1, [0], 1) }
     }
 
-    // MARK: On the thread
+    // MARK: Confined to the loop's thread
 
-    /// Accepts connections of a listening, non-blocking socket, which belongs to the loop from here on.
+    /// Starts accepting connections on a non-blocking listening socket, and takes ownership of it.
     func listen(_ socket: Int32) {
         listeners.insert(socket)
         _ = mesh_epoll_want(epoll, socket, UInt32(MESH_READY_IN), 0)
     }
 
-    /// Serves a connected, non-blocking socket, which belongs to the loop from here on.
+    /// Starts serving a connected, non-blocking socket, and takes ownership of it.
     func adopt(_ socket: Int32, from address: String) {
         guard socket < clientDescriptors, let client = owner?.accepted(from: address, to: local) else {
             _ = "-ERR max number of clients reached\r\n".withCString {
@@ -180,7 +180,7 @@ final class StateLoop: @unchecked Sendable {
         if !isRead { halt(connection) }
     }
 
-    /// As `adopt`, once the owner's present call has returned.
+    /// Calls `adopt` after the owner's current call has returned.
     func adoptLater(_ socket: Int32, from address: String) {
         if early.isEmpty { post { self.adoptEarly() } }
         early.append((socket, address))
@@ -192,7 +192,8 @@ final class StateLoop: @unchecked Sendable {
         for (socket, address) in all { adopt(socket, from: address) }
     }
 
-    /// The sockets of new connections, and of the quiet clients that have been sent all their replies. It doesn't call the owner.
+    /// Returns the sockets of new connections, and of idle clients with no pending replies. Doesn't call the owner, so it is safe
+    /// during a script.
     func quietSockets(_ isQuiet: (ClientID) -> Bool) -> [Int32] {
         for listener in listeners {
             while clients.count + early.count < clientDescriptors - 64,
@@ -206,7 +207,7 @@ final class StateLoop: @unchecked Sendable {
             + clients.values.filter { $0.output.isEmpty && isQuiet($0.client) }.map(\.descriptor)
     }
 
-    /// Sends after everything that was written before; a client that is gone loses it.
+    /// Queues `bytes` for `client`, after any earlier output. Does nothing if the client has disconnected.
     func write(_ bytes: UnsafeRawBufferPointer, to client: ClientID) {
         guard let connection = clients[client] else { return }
         if connection.output.isEmpty { connection.lastTaken = MonotonicTime(nanoseconds: 0) }
@@ -215,10 +216,10 @@ final class StateLoop: @unchecked Sendable {
         touch(connection)
     }
 
-    /// Asks again of every connection whether it is to be read.
+    /// Rechecks with the owner whether each connection should be read.
     func resumeReading() { for connection in clients.values { want(connection) } }
 
-    /// Closes once what was written before is sent.
+    /// Closes the client's connection once its queued output has been sent.
     func end(_ client: ClientID) {
         guard let connection = clients[client] else { return }
         connection.isEnding = true
@@ -242,7 +243,7 @@ final class StateLoop: @unchecked Sendable {
             let count = mesh_epoll_ready(epoll, &ready, 128, timeout)
             takeInbox()
             let found = ready.prefix(Int(max(0, count)))
-            // Replicas first, however many clients are ready.
+            // Read the other replicas' messages first, however many clients are ready.
             if count == 128 || found.contains(where: { $0.descriptor == sidecar }) { owner?.readSidecar() }
             for readiness in found { handle(readiness) }
             owner?.turnEnded()
@@ -265,9 +266,9 @@ final class StateLoop: @unchecked Sendable {
         for item in work { item() }
     }
 
-    /// From here on `post` wakes the thread.
+    /// Marks the thread as asleep, so that `post` wakes it.
     ///
-    /// - Returns: Milliseconds that it may sleep; -1: no limit; 0: something is in the inbox.
+    /// - Returns: the poll timeout in milliseconds; -1 for no limit, or 0 if the inbox isn't empty.
     private func fallAsleep() -> Int32 {
         let timeout = timeout()
         let wantsAll = owner?.wantsOutcomes ?? true
@@ -279,9 +280,9 @@ final class StateLoop: @unchecked Sendable {
         return wantsAll ? timeout : StateLoop.atMost(StateLoop.timeoutMaximum, timeout)
     }
 
-    /// Milliseconds until the owner wants a turn; rounded up, so that it doesn't come too early.
+    /// Returns the milliseconds until the owner's next deadline, rounded up so that the loop doesn't wake too early.
     private func timeout() -> Int32 {
-        // Somebody may have stopped reading.
+        // Wake periodically while much output is queued, to detect clients that have stopped reading.
         let most = unsent > Limits.stateOutputPause ? Int32(Limits.stateStallLook.milliseconds) : -1
         guard let deadline = owner?.nextDeadline() else { return most }
         let left = deadline - MonotonicTime.current()
@@ -307,7 +308,7 @@ final class StateLoop: @unchecked Sendable {
             if connection.isRead {
                 if readiness.events != UInt32(MESH_READY_OUT) { read(connection) }
             } else if readiness.events & StateLoop.alwaysReported != 0 {
-                // The client is gone, with answers unread or before its first request could be read.
+                // The client has disconnected, either with replies unread or before its first request could be read.
                 drop(connection)
             }
         } else if listeners.contains(descriptor) {
@@ -323,7 +324,7 @@ final class StateLoop: @unchecked Sendable {
     }
 
     private func read(_ connection: Connection) {
-        // Most clients send nothing before their answer, so the epoll is only changed for those that do.
+        // Pause reading lazily, only when input arrives, because most clients send nothing before their reply and need no epoll change.
         guard owner?.wantsInput(from: connection.client) == true else { return want(connection) }
         let count = Glibc.read(connection.descriptor, buffer.baseAddress!, buffer.count)
         if count > 0 {
@@ -386,7 +387,7 @@ final class StateLoop: @unchecked Sendable {
         halted.append(connection)
     }
 
-    /// Checks the halted connections again: their requests may have been run in this turn, without an answer yet.
+    /// Rechecks the paused connections, because their requests may have been executed in this iteration without producing a reply yet.
     private func readAgain() {
         for connection in halted where !connection.isDropped { want(connection) }
         halted.removeAll { connection in
@@ -396,7 +397,7 @@ final class StateLoop: @unchecked Sendable {
         }
     }
 
-    /// Closes clients that don't read their replies, if that stalls them or ties up the memory that all share.
+    /// Disconnects clients that don't read their replies, if that has stalled them or exhausts the shared memory limit.
     private func giveUpOnStalled() {
         let now = MonotonicTime.current()
         guard now >= nextCheck else { return }
@@ -420,7 +421,9 @@ final class StateLoop: @unchecked Sendable {
         }
     }
 
-    /// - Parameter waited: the connection's share of `unsent`, if that differs from its queue's count.
+    /// Closes a connection and notifies the owner.
+    ///
+    /// - Parameter waited: the connection's share of `unsent`, if that differs from the size of its queue.
     private func drop(_ connection: Connection, unsent waited: Int? = nil) {
         unsent -= waited ?? connection.output.count
         connection.output = OutputQueue()
@@ -433,14 +436,14 @@ final class StateLoop: @unchecked Sendable {
 }
 
 extension Limits {
-    /// A client's requests wait while more replies than this are unread, and those of all clients together are
-    /// more than this part of `memory`.
+    /// A client's requests are paused while its unread replies exceed this many bytes, and all clients' together exceed `memory`
+    /// divided by `stateOutputPart`.
     static let stateOutputPause = 1 << 20
     static let stateOutputPart = 4
-    /// Bytes of one piece of output, unless a single reply is longer.
+    /// The maximum size of a chunk in an `OutputQueue`, unless a single reply is larger.
     static let stateOutputPiece = 1 << 20
-    /// How often the loop looks for clients that don't read.
+    /// How often the state loop checks for clients that aren't reading their replies.
     static let stateStallLook = MonotonicTime.Duration.seconds(1)
-    /// A client that reads no replies, while its requests aren't read either, is closed after this.
+    /// How long a client may go without reading replies, while its requests aren't being read either, before it is disconnected.
     static let stateStallTimeout = MonotonicTime.Duration.seconds(30)
 }

@@ -1,81 +1,82 @@
-// The messages between the sidecar and the state's process. The sidecar doesn't trust a report: it parses none of a
-// client's bytes, and the core decides on each message for a replica or a channel.
+// The messages between the sidecar and its state process. The sidecar treats reports as untrusted: it never parses client data,
+// and its core authorizes each message for a replica or channel.
 
 import Primitives
 import ReplicatedState
 import SidecarProtocol
 import Workloads
 
-/// Everything that the state's process knows of its workload.
+/// The settings that the state process receives, which are all that it knows about its workload.
 struct StateSettings: Equatable, Sendable {
-    /// `namespace/name`.
+    /// The workload's name, as `namespace/name`.
     var workload: String
-    /// The directory as people find it, for messages.
+    /// The data directory's path on the host, for use in messages.
     var path: String
     var replica: [UInt8]
     var group: StateGroup
-    /// The group that files of the workload's other kind of state bear.
+    /// The group ID that the files would have if they had been written in the other consistency mode (eventual or strong).
     var otherGroup: StateGroup
     var configuration: WorkloadConfiguration.State
-    /// The address that clients dial.
+    /// The address to which clients connect.
     var address: String
     var isStrong: Bool
-    /// The strong state's group that this replica begins, if its directory is empty.
+    /// The ID of the consensus group that this replica creates if its directory is empty; nil if it only joins one.
     var founds: UInt64?
-    /// The replica runs beside others, maybe only briefly.
+    /// Whether the replica runs alongside others as a guest, possibly only briefly.
     var isGuest: Bool
-    /// The replica votes in a strong state, but holds none of its data.
+    /// Whether the replica is a witness, which votes in a strongly consistent state but stores none of its data.
     var isWitness: Bool
 }
 
-/// From the sidecar to the state's process.
+/// A request from the sidecar to its state process.
 enum StateRequest: Equatable {
-    /// Sent first, and once.
+    /// Supplies the settings. Sent once, as the first request.
     case begin(StateSettings)
-    /// Comes with a listening socket.
+    /// Accept clients on the attached listening socket.
     case listen
-    /// Comes with a connection that the user-space stack has accepted.
+    /// Serve the attached connection, which the user-space network stack has accepted.
     case adopt(from: String)
     case replicaUp(InstanceID)
     case replicaDown(InstanceID)
     case received([UInt8], from: InstanceID)
-    /// Another workload has published this.
+    /// Deliver a message that another workload has published on a channel.
     case hear(channel: [UInt8], text: [UInt8])
-    /// Whether other workloads subscribe.
+    /// Sets whether any other workload subscribes to this one's channels.
     case watch(Bool)
-    /// `StateProcessReport.role` answers it, once all requests before it are handled.
+    /// Requests a `StateProcessReport.role` reply, which is sent after all earlier requests have been handled.
     case role
-    /// The process is to end soon.
+    /// Announces that the process will be stopped soon.
     case leave
-    /// Write everything to the disk, and end.
+    /// Flush everything to disk and exit.
     case close
 }
 
-/// From the state's process to the sidecar.
+/// A report from the state process to its sidecar.
 enum StateProcessReport: Equatable {
-    /// First, before the process has read anything. It keeps this form in all releases.
+    /// The first report, sent before the process reads any input. Its format is the same in all releases.
     case began(version: UInt64, process: UInt64, confinementFailures: UInt64)
     case send([UInt8], to: InstanceID)
     case published(channel: [UInt8], text: [UInt8])
-    /// Everything on the disk has been read.
+    /// The state store has finished loading its files.
     case opened
-    /// The other replicas depend on this one, or don't any more.
+    /// Whether the other replicas currently depend on this one as their leader.
     case leads(Bool)
-    /// For the person at the terminal.
+    /// A message to show to the user at the terminal.
     case told(String)
-    /// Why a strong state doesn't answer, or may stop soon; nil: it answers.
+    /// Why a strongly consistent state isn't responding or may stop soon, or nil if it is healthy.
     case troubled(GroupTrouble?)
-    /// The state can't be served, and the process ends.
+    /// The state store has failed, and the process is exiting.
     case failed(String)
     case log(LogLevel, String)
     case role(String?)
-    /// Comes with the channel of the process that runs scripts.
+    /// Requests the script process. Its end of the channel is attached.
     case startScripts
     case endScripts
-    /// Sent each second in which the process computes, so that a sidecar that ends waits for it.
+    /// Sent every second while the process is busy, so that an exiting sidecar keeps waiting for it.
     case working
 
-    /// The version of both enums. The launcher starts the installed executable, which may be of another release than the sidecar.
+    /// The protocol version of requests and reports. The launcher starts the installed executable, which may be a different
+    /// release from the sidecar.
     static let version: UInt64 = 1
 }
 
@@ -121,7 +122,7 @@ extension StateProcessReport {
         switch self {
         case .began(let version, let process, let failures):
             .init(1, [version, process, failures].map { field(String($0)) })
-        // Truncated to one byte over the limit, so that the sidecar counts it as too long.
+        // Truncate to one byte over the limit, so that the sidecar still detects an oversized message.
         case .send(let message, let replica):
             .init(2, [replica.bytes, cut(message, to: Limits.stateMessageBytesMaximum + 1)])
         case .published(let channel, let text):
@@ -206,7 +207,7 @@ private func cut(_ bytes: [UInt8], to count: Int) -> [UInt8] {
     bytes.count > count ? Array(bytes[..<count]) : bytes
 }
 
-/// Text without the bytes that would end a line, or trick a terminal.
+/// Decodes a field as truncated text, with control characters replaced so that they can't break a line or affect a terminal.
 private func line(_ field: [UInt8]) -> String {
     String(
         decoding: field.prefix(Limits.stateTextMaximum).map { $0 < 32 || $0 == 127 ? 32 : $0 }, as: UTF8.self)
@@ -222,6 +223,6 @@ private func valid<Value>(_ value: Value?) throws(ChildChannel.Malformed) -> Val
 }
 
 extension Limits {
-    /// Bytes of a text between sidecar and state.
+    /// The maximum size of a text field in messages between the sidecar and its state process.
     static let stateTextMaximum = 8192
 }

@@ -1,4 +1,4 @@
-// The process `mesh-sidecar state`: it parses a program's requests and keeps its state, and has no private key.
+// The `mesh-sidecar state` process, which parses a program's Redis requests and stores its state. It has no private key.
 //
 // Theory of operation
 //
@@ -6,9 +6,9 @@
 //                          │         └── mesh-sidecar scripts
 //                          └── the replica's directory, which is its whole file system
 //
-//   The launcher executes it again, so none of the sidecar's memory is in it. It accepts clients from a socket that the
-//   sidecar has opened, and can open none itself. `StateLoop` does the work, on a thread of its own. The first thread
-//   stays free: it speaks for the replica during a long command, and ends the process as soon as the sidecar is gone.
+//   The launcher starts it with a fresh exec, so it contains none of the sidecar's memory. It accepts clients on a socket that
+//   the sidecar has opened, and can't open network sockets itself. `StateLoop` does the work on its own thread. The main thread
+//   stays free to send keepalives during a long command, and to exit as soon as the sidecar has gone away.
 
 import CLinuxShims
 import Glibc
@@ -19,9 +19,9 @@ import Transport
 import Workloads
 
 enum StateProcess {
-    /// - Returns: the exit code.
+    /// Enters the sandbox and serves the state store. Returns an exit code only if the sandbox can't be entered.
     static func run() -> Int32 {
-        // A sidecar that has lost its launcher ends its state in order.
+        // Clear the parent-death signal, because a sidecar that has lost its launcher shuts down its state process cleanly.
         mesh_set_parent_death_signal(0)
         signal(SIGPIPE, SIG_IGN)
         signal(SIGTERM, SIG_IGN)
@@ -44,13 +44,13 @@ enum StateProcess {
         _exit(0)
     }
 
-    /// Returns when the sidecar has closed the channel.
+    /// Serves the state store until the sidecar closes the channel.
     ///
     /// - Parameters:
-    ///   - directory: `StateDirectory.descriptors`.
-    ///   - descriptors: how many the process may have.
-    ///   - failures: of the confinement.
-    ///   - end: ends the channel, once the state is closed or has failed.
+    ///   - directory: the data directory's descriptors (`StateDirectory.descriptors`).
+    ///   - descriptors: the process's limit on open files.
+    ///   - failures: the sandboxing steps that failed.
+    ///   - end: closes the channel. Called once the state store has closed or failed.
     static func serve(
         _ reporter: StateReporter, directory: [Int32], descriptors: Int, failures: [SystemError],
         end: @escaping @Sendable () -> Void
@@ -93,14 +93,14 @@ enum StateProcess {
         return nil
     }
 
-    /// Repeats the replica's heartbeat while its thread is busy, and gives memory back after a burst of work.
+    /// Sends the replica's heartbeats while the state thread is busy, and releases memory after a burst of work.
     private static func watch(_ reporter: StateReporter, _ pulse: StateKeepalive?) {
         var look = (due: MonotonicTime.current() + .seconds(1), used: clock(), wasBusy: true)
         while !reporter.channel.wait(for: 0, milliseconds: pulse == nil ? 1000 : 200) {
             let now = MonotonicTime.current()
             for (replica, message) in pulse?.due(at: now) ?? [] { reporter.send(.send(message, to: replica)) }
             guard now >= look.due else { continue }
-            // More than a fiftieth of the last second.
+            // The process counts as busy if it used more than 20 ms of CPU time in the last second.
             let isBusy = clock() - look.used > 20_000
             if isBusy { reporter.send(.working) }
             if look.wasBusy, !isBusy { mesh_release_start_memory() }
@@ -109,12 +109,12 @@ enum StateProcess {
     }
 }
 
-/// The parts that a replica's shell works with.
+/// The dependencies of a `ReplicaDriver`.
 struct StateDependencies {
     let loop: StateLoop
     let directory: StateDirectory
     let reporter: StateReporter
-    /// Sends keepalives for a strong replica while the state's thread is busy.
+    /// Supplies keepalives for a strongly consistent replica while the state thread is busy; nil for an eventual one.
     let pulse: StateKeepalive?
     let end: @Sendable () -> Void
 }

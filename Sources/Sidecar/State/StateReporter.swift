@@ -1,20 +1,20 @@
-// The state's way to its sidecar.
+// Sends reports from the state process to its sidecar.
 
 import Glibc
 import SystemIO
 import Transport
 
-/// Sending waits until the sidecar has made room, so nothing piles up here and nothing is lost. The sidecar never
-/// waits for the state.
+/// Sends reports to the sidecar, blocking while the channel is full so that nothing accumulates or is lost. The sidecar never
+/// blocks on the state process.
 ///
-/// `@unchecked Sendable`: the channel's sending half is touched under `lock` only, and the other by the state's thread.
+/// `@unchecked Sendable`: the channel's sending half is used only under `lock`, and its receiving half only by the state thread.
 final class StateReporter: ScriptStarter, @unchecked Sendable {
     let channel: ChildChannel
     private let lock = ThreadLock()
 
     init(_ channel: ChildChannel) { self.channel = channel }
 
-    /// Leaves with the next `flush` at the latest.
+    /// Queues a report, which is sent by the next `flush` at the latest.
     func add(_ report: StateProcessReport) {
         lock.withLock {
             channel.add(report.frame)

@@ -1,15 +1,15 @@
-// The workload's state, as the sidecar sees it: a process that the launcher starts, and the channel to it.
+// The sidecar's interface to the workload's state store: a process that the launcher starts, and the channel to it.
 //
 // Theory of operation
 //
-//   ask the launcher ──▶ began ──▶ settings, listener ──▶ opened ──▶ the channel ends ──▶ pause ──▶ ask again …
+//   request a process ──▶ began ──▶ settings, listener ──▶ opened ──▶ channel closes ──▶ backoff ──▶ request again …
 //
-//   The sidecar keeps the directory's lock and the listener through all processes. So the next one is the same replica, and
-//   clients that connect in between wait for it. It is started only after the channel's end, when the last one can write
-//   no more.
+//   The sidecar holds the directory's lock and the listener across restarts. So each new process is the same replica, and clients
+//   that connect in between wait for it. It is started only after the channel has closed, when the previous process can no longer
+//   write.
 //
-//   A launcher of release 0.1.0 knows no such process, and closes the channel without a receipt. Under it the same code
-//   runs on threads of the sidecar, until the program is started again.
+//   A 0.1.0 launcher doesn't support this process, and closes the channel without acknowledging the request. In that case the
+//   same code runs on threads of the sidecar, until the program is restarted.
 
 import Glibc
 import NIOCore
@@ -19,33 +19,33 @@ import SystemIO
 import Transport
 import Workloads
 
-/// All calls come on the event loop.
+/// Manages the state process. All methods must be called on the event loop.
 final class StateService: SocketHandler, TurnHandler {
     enum Event {
         case report(StateProcessReport)
-        /// Whether the state takes messages of other replicas.
+        /// Whether the state process is now accepting messages from other replicas.
         case listens(Bool)
-        /// The process is gone, and the next one follows. The reason is nil where it gave none.
+        /// The process has exited and will be restarted. The reason is nil if it reported none.
         case ended(String?)
-        /// This sidecar can't have a state any more, and another may.
+        /// This sidecar can no longer run a state store, although a replacement sidecar may be able to.
         case lost(String)
     }
 
-    /// The id of the current process, once it has begun.
+    /// The PID of the current state process, or nil until it has reported its start.
     private(set) var processID: pid_t?
     private(set) var restarts = 0
     private(set) var confinementFailures = 0
     private(set) var settings: StateSettings?
 
-    /// Nil once it is released.
+    /// The replica's locked data directory, or nil once it has been released.
     private var directory: StateDirectory?
     private let sockets: SocketEvents
     private let tellLauncher: (SidecarMessage, [Int32]) -> Void
     private let handler: (Event) -> Void
-    /// Nil between two processes.
+    /// The channel to the state process, or nil while none is running.
     private var channel: ChildChannel?
     private var listener: Int32?
-    /// Connections that came between two processes.
+    /// The client connections that arrived while no state process was ready.
     private var waiting: [(socket: Int32, address: String)] = []
     private var questions = CircularBuffer<(String?) -> Void>()
     private var isWatched = false
@@ -53,14 +53,14 @@ final class StateService: SocketHandler, TurnHandler {
     private var isFlushScheduled = false
     private var wantsRoom = false
     private var isInSidecar = false
-    /// Why the process ends. Nothing that it says after this is heard.
+    /// The reason why the process is exiting. Once this is set, its further reports are ignored.
     private var failure: String?
     private var startedAt = NIODeadline.now()
     private var pause = StateService.pauseMinimum
 
     private static let pauseMinimum = TimeAmount.milliseconds(10)
     private static let pauseMaximum = TimeAmount.seconds(2)
-    /// A process that has run so long wasn't failing at its start.
+    /// How long a process must have run for the restart backoff to reset.
     private static let settled = TimeAmount.seconds(5)
 
     init(
@@ -74,9 +74,9 @@ final class StateService: SocketHandler, TurnHandler {
         self.handler = handler
     }
 
-    // MARK: The process
+    // MARK: Process lifecycle
 
-    /// The process loads itself while the sidecar fetches its certificate.
+    /// Starts the state process, which can load while the sidecar is still fetching its certificate.
     func start() {
         guard let directory else { return }
         guard let ends = Socket.pair(isBlocking: true) else {
@@ -112,7 +112,7 @@ final class StateService: SocketHandler, TurnHandler {
         } catch { handler(.lost("\(error)")) }
     }
 
-    /// The state opens its files once it has these.
+    /// Sends the settings to the state process, which then opens its files.
     func begin(_ settings: StateSettings) {
         self.settings = settings
         introduce()
@@ -136,7 +136,7 @@ final class StateService: SocketHandler, TurnHandler {
         } catch {
             failure = failure ?? "malformed message from the state process"
             tellLauncher(.endState, [])
-            // The launcher kills it before it starts the next one.
+            // Treat the channel as closed. The launcher kills the process before it starts the next one.
             channelEnded()
         }
     }
@@ -174,7 +174,7 @@ final class StateService: SocketHandler, TurnHandler {
         listens(false)
         while let answer = questions.popFirst() { answer("waiting") }
         guard !isInSidecar else { return handler(.lost(why ?? "the state threads exited")) }
-        // A launcher that has started one before can start the next.
+        // Fall back to threads in the sidecar only if the launcher has never acknowledged starting a state process.
         guard channel.hasReceived || restarts > 0 else {
             isInSidecar = true
             return start()
@@ -182,7 +182,7 @@ final class StateService: SocketHandler, TurnHandler {
         ended(why)
     }
 
-    /// Ends the process permanently, and gives up the directory so that another sidecar can lock it.
+    /// Stops the state process permanently, and releases the directory so that another sidecar can lock it.
     func release() {
         directory = nil
         if let channel = channel.take() { sockets.unwatch(channel.descriptor) }
@@ -201,7 +201,7 @@ final class StateService: SocketHandler, TurnHandler {
 
     // MARK: Sending
 
-    /// A request is dropped while there is no process.
+    /// Queues a request for the state process. The request is dropped if no process is running.
     func send(_ request: StateRequest, descriptor: Int32 = -1) {
         guard let channel, settings != nil else { return }
         channel.add(request.frame, descriptor: descriptor)
@@ -215,7 +215,7 @@ final class StateService: SocketHandler, TurnHandler {
         flush()
     }
 
-    /// A state that leaves too much unread loses its replicas' sessions, until it has caught up.
+    /// Sends the queued requests. If the state process falls too far behind, other replicas are ignored until it has caught up.
     private func flush() {
         guard let channel else { return }
         let isDone = channel.flush()
@@ -239,7 +239,7 @@ final class StateService: SocketHandler, TurnHandler {
 
     // MARK: Clients
 
-    /// - Parameter socket: listening and non-blocking. It stays the caller's, and open.
+    /// Passes a copy of the non-blocking listening `socket` to each state process. The caller keeps ownership and must keep it open.
     func listen(_ socket: Int32) {
         listener = socket
         guard channel != nil, settings != nil else { return }
@@ -248,7 +248,7 @@ final class StateService: SocketHandler, TurnHandler {
         send(.listen, descriptor: copy)
     }
 
-    /// - Parameter socket: a connection that was accepted elsewhere. It is given away.
+    /// Passes a connection that was accepted elsewhere to the state process, and takes ownership of `socket`.
     func adopt(_ socket: Int32, from address: String) {
         if waiting.count + (channel?.leaving.count ?? 0) >= Limits.childChannelDescriptorsMaximum / 2 {
             Glibc.close(socket)
@@ -259,24 +259,25 @@ final class StateService: SocketHandler, TurnHandler {
         }
     }
 
-    /// Without subscribers in other workloads the state doesn't report what is published.
+    /// Tells the state process whether other workloads subscribe. If none does, it doesn't report published messages.
     func watch(_ isWatched: Bool) {
         self.isWatched = isWatched
         send(.watch(isWatched))
     }
 
-    /// Calls `answer` with `SharedState.role`, once the state has handled all that was sent before.
+    /// Calls `answer` with the replica's role (`SharedState.role`), once the state process has handled all earlier requests.
     func role(_ answer: @escaping (String?) -> Void) {
         guard channel != nil, settings != nil else { return answer("waiting") }
         questions.append(answer)
         send(.role)
     }
 
-    // MARK: The end
+    // MARK: Shutdown
 
-    /// Waits until the state has written everything and has ended. False: the time has passed first.
+    /// Asks the state process to flush and exit, and waits for it. Returns false on timeout.
     ///
-    /// Acknowledged writes may wait behind a large change, so the timeout begins again for as long as the state computes.
+    /// Acknowledged writes may be queued behind a large change, so the timeout is extended while the process reports that it is
+    /// working.
     func close(atMost duration: MonotonicTime.Duration) -> Bool {
         guard let channel, settings != nil, processID != nil else { return true }
         channel.add(StateRequest.close.frame)
@@ -300,6 +301,6 @@ final class StateService: SocketHandler, TurnHandler {
 }
 
 extension Limits {
-    /// Bytes that may wait in the sidecar for the state's process.
+    /// The number of bytes that the sidecar may queue for its state process before it ignores other replicas.
     static let stateBacklogMaximum = 128 << 20
 }

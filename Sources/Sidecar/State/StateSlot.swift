@@ -5,17 +5,17 @@ import StateFiles
 import SystemIO
 import Transport
 
-/// A replica's slot on this host: a directory under the workload's, locked for as long as this process lives. Each further
-/// replica of the workload takes the next.
+/// A replica's slot on this host: a subdirectory of the workload's data directory, locked until this process exits. Each
+/// additional replica of the workload takes the next slot.
 ///
-/// `@unchecked Sendable`: the directory goes from one thread to the next with the slot.
+/// `@unchecked Sendable`: the directory is handed from one thread to another together with the slot.
 struct StateSlot: @unchecked Sendable {
     let number: UInt32
     let directory: StateDirectory
-    /// 16 random bytes, made with the directory: what the replica is called among the others.
+    /// The replica's name among the other replicas: 16 random bytes, generated when the directory is created.
     let name: [UInt8]
 
-    /// Takes the first slot that no other process holds.
+    /// Locks and returns the first slot that no other process holds.
     static func take(in parent: String) throws(SystemError) -> StateSlot {
         for number in 0..<UInt32(Limits.stateSlotsMaximum) {
             let directory: StateDirectory
@@ -40,6 +40,6 @@ struct StateSlot: @unchecked Sendable {
 }
 
 extension Limits {
-    /// Replicas of one workload on one host.
+    /// The maximum number of replicas of one workload on one host.
     static let stateSlotsMaximum = 16
 }

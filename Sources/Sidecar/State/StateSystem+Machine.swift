@@ -5,7 +5,7 @@ import ReplicatedState
 import SystemIO
 
 extension StateSystem {
-    /// This machine's clock and random numbers, and the time of this process.
+    /// A `StateSystem` that uses the real clock, random number generator and process CPU time.
     static var machine: StateSystem {
         var system = StateSystem()
         system.clock = { MonotonicTime.awake().nanoseconds }

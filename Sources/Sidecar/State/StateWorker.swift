@@ -3,14 +3,14 @@ import ReplicatedState
 import SystemIO
 import Transport
 
-/// A thread that runs a state's background jobs, one after the other.
+/// A thread that runs a state store's background jobs sequentially.
 ///
-/// `@unchecked Sendable`: `queue` is touched under `lock` only.
+/// `@unchecked Sendable`: `queue` is accessed only under `lock`.
 final class StateWorker: @unchecked Sendable {
     private let lock = ThreadLock()
     private var queue: [BackgroundJob] = []
 
-    /// - Parameter deliver: called on the worker's thread with each job that has run.
+    /// Starts the thread. `deliver` is called on it with each completed job.
     init(named name: String, deliver: @escaping @Sendable (BackgroundJob) -> Void) throws(SystemError) {
         try startThread(named: name, stackBytes: 1 << 20) {
             while true {

@@ -1,4 +1,4 @@
-// The system calls of the state's process. It opens no socket, and its only directory is its root.
+// The system calls allowed in the state process. It opens no network socket, and can access only its root directory.
 
 import CLinuxShims
 import Glibc
@@ -13,7 +13,8 @@ extension Confinement {
 }
 
 extension SystemCalls {
-    /// The state's calls in the sidecar, whose other tables have the rest.
+    /// The additional system calls that the state store needs when it runs inside the sidecar. The sidecar's other lists cover
+    /// the rest.
     static let state: [SystemCall] = [
         SystemCall(
             "pipe2", SYS_pipe2, because: "waking the state's thread, under a launcher of release 0.1.0")

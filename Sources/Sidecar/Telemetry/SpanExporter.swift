@@ -1,4 +1,5 @@
-// Exports ended flows to a collector, by OTLP over HTTP. Where the config names none, nothing of this is made.
+// Exports finished flows as trace spans to a collector, using OTLP over HTTP. No exporter is created unless the config names a
+// collector.
 
 import Identity
 import NIOCore
@@ -9,8 +10,8 @@ import SystemIO
 import Transport
 import Workloads
 
-/// Posts spans from the event loop, one request at a time, beside the traffic: it never waits for the collector. Spans that find
-/// no room are dropped and counted (`SpanQueue`).
+/// Posts spans from the event loop, one request at a time, without blocking traffic on the collector. Spans that don't fit in the
+/// queue are dropped and counted (`SpanQueue`).
 final class SpanExporter {
     let endpoint: TelemetryEndpoint
     private let source: SpanSource
@@ -19,12 +20,12 @@ final class SpanExporter {
     private(set) var queue = SpanQueue()
     private var timer: Scheduled<Void>?
     private var isFailing = false
-    /// The partial success that has been logged already.
+    /// The collector's last partial-success response, retained so that the same one isn't logged repeatedly.
     private var lastPartly: PartialSuccess?
-    /// To be called once nothing waits any more.
+    /// The completion handler of a pending `drain`.
     private var drained: (() -> Void)?
 
-    /// - Parameter warn: called when the collector begins to fail, and when it takes spans again.
+    /// Creates an exporter. `warn` is called when exports start failing, and when they succeed again.
     init(
         _ endpoint: TelemetryEndpoint, source: SpanSource, on loop: any EventLoop,
         warn: @escaping (String) -> Void
@@ -40,7 +41,7 @@ final class SpanExporter {
         arm()
     }
 
-    /// Sends what waits, and calls back once that is answered, or the time is over.
+    /// Sends all queued spans, and calls `completion` once the collector has responded or `timeout` has passed.
     func drain(atMost timeout: TimeAmount, _ completion: @escaping () -> Void) {
         guard !queue.isEmpty else { return completion() }
         drained = completion
@@ -106,7 +107,7 @@ final class SpanExporter {
                     ? "cannot export spans to \(endpoint): \(why)" : "resumed exporting spans to \(endpoint)")
         }
         if drained != nil {
-            // There is no time to try again.
+            // Don't retry a failed export while draining, because there is no time.
             if queue.isEmpty || fails { return concludeDrain() }
             return sendNext()
         }

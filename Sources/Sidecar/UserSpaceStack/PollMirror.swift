@@ -2,29 +2,29 @@ import CLinuxShims
 import CSlirp
 import Glibc
 
-/// libslirp's poll list, kept in an epoll descriptor.
+/// Mirrors libslirp's poll list in an epoll instance.
 ///
-/// libslirp names every socket again before each wait. Handing all of them to poll(2) costs the kernel a
-/// walk over each; here only what has changed is said to it, and it names only what is ready.
+/// libslirp lists all of its sockets before each wait. poll(2) would make the kernel scan every one; with epoll, only changes are
+/// submitted and only ready sockets are returned.
 ///
-/// A socket that libslirp doesn't name stays in the epoll for its errors, so that a reset is seen while libslirp's buffer is full.
+/// A socket that libslirp omits stays registered for errors, so that a reset is detected while libslirp's buffer is full.
 final class PollMirror {
     let epoll: Int32
     private var entries: [Entry] = []
-    /// Descriptors that the kernel knows of, and some that it has just forgotten.
+    /// The descriptors that are registered with epoll, and some that have just been removed.
     private var listed: [Int32] = []
     private var ready: [Int32] = []
     private var round: UInt32 = 0
 
     private struct Entry {
-        /// SLIRP_POLL_*, as libslirp asked in `round`.
+        /// The SLIRP_POLL_* events that libslirp requested in `round`.
         var wanted: Int32 = 0
         /// The events registered with epoll.
         var asked: UInt32 = 0
         var round: UInt32 = 0
         var events: Int32 = 0
         var isListed = false
-        /// The socket has failed, and libslirp is told only of bytes that it can read.
+        /// Whether the socket has failed, in which case only its remaining readable data is reported to libslirp.
         var isHidden = false
     }
 
@@ -32,7 +32,8 @@ final class PollMirror {
 
     func beginRound() { round &+= 1 }
 
-    /// libslirp wants `events` of `descriptor`. Returns what it will ask by: the descriptor itself.
+    /// Registers the `events` that libslirp wants for `descriptor`. Returns the index by which it queries the result, which is
+    /// the descriptor itself.
     func want(_ descriptor: Int32, _ events: Int32) -> Int32 {
         let index = Int(descriptor)
         if index >= entries.count {
@@ -51,7 +52,7 @@ final class PollMirror {
         return descriptor
     }
 
-    /// Waits only for errors of the sockets that libslirp didn't name in this round.
+    /// Switches the sockets that libslirp didn't list in this round to waiting for errors only.
     func endRound() {
         listed.removeAll { descriptor in
             let index = Int(descriptor)
@@ -64,9 +65,9 @@ final class PollMirror {
         }
     }
 
-    /// Keeps libslirp from writing to a failed socket, and from reading its end or its error.
+    /// Hides a socket's failure from libslirp, so that it neither writes to the socket nor reads its EOF or error.
     ///
-    /// - Returns: whether libslirp will read from the socket when it is served next.
+    /// - Returns: whether libslirp will read from the socket the next time it is served.
     func hideFailure(of descriptor: Int32, hasInput: Bool) -> Bool {
         let index = Int(descriptor)
         guard index < entries.count else { return false }
@@ -80,14 +81,14 @@ final class PollMirror {
         return reads
     }
 
-    /// Whether libslirp has bytes to write into the socket, as it said in this round.
+    /// Returns whether libslirp has reported in this round that it has data to write to the socket.
     func hasToWrite(_ descriptor: Int32) -> Bool {
         let index = Int(descriptor)
         guard index >= 0, index < entries.count, entries[index].round == round else { return false }
         return entries[index].wanted & PollMirror.write.asked != 0
     }
 
-    /// The descriptor is about to be closed: the kernel forgets it by itself.
+    /// Resets the entry of a descriptor that is about to be closed. Closing it removes it from epoll.
     func willClose(_ descriptor: Int32) {
         let index = Int(descriptor)
         guard index >= 0, index < entries.count else { return }
@@ -113,25 +114,25 @@ final class PollMirror {
         ready.removeAll(keepingCapacity: true)
     }
 
-    /// libslirp's bits, and the kernel's of the same meaning.
+    /// Each libslirp poll flag (`asked`), paired with the equivalent epoll flag (`kernel`).
     private static let read = (asked: Int32(SLIRP_POLL_IN), kernel: UInt32(MESH_READY_IN))
     private static let write = (asked: Int32(SLIRP_POLL_OUT), kernel: UInt32(MESH_READY_OUT))
     private static let fault = (asked: Int32(SLIRP_POLL_ERR), kernel: UInt32(MESH_READY_ERR))
     private static let hangUp = (asked: Int32(SLIRP_POLL_HUP), kernel: UInt32(MESH_READY_HUP))
-    /// With EPOLLONESHOT, because epoll would report a hang-up in every round.
+    /// The event mask for errors only. It uses EPOLLONESHOT, because epoll would otherwise report a hang-up in every round.
     private static let errorsOnce: UInt32 = fault.kernel | 1 << 30
 
-    /// Urgent data is left out, since libslirp would mark the wrong byte. It is read with the rest of the stream.
+    /// Converts libslirp's poll flags to epoll's. Urgent data is omitted and read inline, because libslirp would mark the wrong byte.
     private static func kernelBits(_ events: Int32) -> UInt32 {
-        // epoll always reports faults; their bit here says that somebody waits for them.
+        // epoll always reports errors, but the error bit keeps the mask nonzero, which marks the descriptor as registered.
         var bits = fault.kernel
         if events & read.asked != 0 { bits |= read.kernel }
         if events & write.asked != 0 { bits |= write.kernel }
         return bits
     }
 
-    /// A socket is reported readable only if libslirp asked for that: libslirp ends its process when told to read a socket, be it
-    /// by a fault or a hang-up, while its buffer is full. A write finds the same fault.
+    /// Converts epoll's events to libslirp's. Readability, errors and hang-ups are reported only if libslirp asked to read,
+    /// because it aborts if told to read while its buffer is full. A write detects the same error.
     private static func events(_ bits: UInt32, wanted: Int32) -> Int32 {
         guard wanted & read.asked != 0 else {
             let isReady = bits & (write.kernel | fault.kernel | hangUp.kernel) != 0

@@ -2,7 +2,8 @@ import CSlirp
 import Glibc
 import Workloads
 
-/// libslirp's functions. Only the user-space stack loads them: with glib they would cost every sidecar a millisecond at its start.
+/// libslirp's functions, loaded with dlopen. Only the user-space stack loads them, because libslirp and glib would add a
+/// millisecond to every sidecar's startup.
 struct SlirpLibrary {
     typealias Context = UnsafeMutableRawPointer?
 
@@ -18,7 +19,7 @@ struct SlirpLibrary {
         let description = dlerror().map { String(cString: $0) } ?? StackLaunch.library
     }
 
-    /// Call it while the host's files are still visible.
+    /// Loads libslirp. Must be called before entering the sandbox, while the host's files are still visible.
     init() throws(Missing) {
         guard let library = dlopen(StackLaunch.library, RTLD_NOW) else { throw Missing() }
         func function<Function>(_ name: String) throws(Missing) -> Function {

@@ -6,16 +6,16 @@ import SystemIO
 import Transport
 import Workloads
 
-/// The receiver of libslirp's callbacks. Every call comes from within one of `SlirpStack`'s own.
+/// The receiver of libslirp's callbacks, which are always invoked from within a `SlirpStack` method.
 protocol SlirpDelegate: AnyObject {
-    /// A frame for the workload.
+    /// Called with an Ethernet frame to send to the workload.
     func slirpWrote(_ frame: UnsafeRawBufferPointer)
     func slirpOpened(_ descriptor: Int32)
     func slirpWillClose(_ descriptor: Int32)
     func slirpComplained(_ message: String)
 }
 
-/// libslirp 4.7 with the settings that this network needs. It isn't thread-safe, and neither is this.
+/// A wrapper for libslirp 4.7, configured for the workload's network. Like libslirp, it isn't thread-safe.
 final class SlirpStack {
     private let library: SlirpLibrary
     private let slirp: OpaquePointer
@@ -36,7 +36,7 @@ final class SlirpStack {
         }
     }
 
-    /// Nil where libslirp refuses its settings, which would be a programmer's error.
+    /// Returns nil if libslirp rejects the settings, which would be a programming error.
     init?(_ library: SlirpLibrary, range: MeshRange, poll: PollMirror, delegate: any SlirpDelegate) {
         let context = Unmanaged.passRetained(Context(poll: poll, delegate: delegate))
         var config = SlirpConfig()
@@ -68,16 +68,16 @@ final class SlirpStack {
         library.input(slirp, frame.baseAddress, Int32(frame.count))
     }
 
-    /// Connections to `endpoint` are made to the unix socket at `path` from now on.
+    /// Redirects future connections to `endpoint` to the Unix socket at `path`.
     func forward(_ endpoint: IPv4Endpoint, to path: String) {
         var address = networkOrder(endpoint.address)
         _ = library.addUnix(slirp, path, &address, Int32(endpoint.port))
     }
 
-    /// Tells the mirror what to wait for. Returns how long at most, in milliseconds.
+    /// Registers libslirp's sockets with `poll`, and returns the maximum time to wait, in milliseconds.
     ///
-    /// - Parameter change: what may be done while the mirror knows again what each socket waits for, and the
-    ///   kernel hasn't been told yet of those that wait for nothing.
+    /// - Parameter change: called once `poll` knows each socket's requested events, but before the sockets that request none are
+    ///   updated in epoll.
     func prepareToWait(_ change: () -> Void) -> UInt32 {
         poll.beginRound()
         var timeout = UInt32.max
@@ -90,8 +90,8 @@ final class SlirpStack {
         return SlirpClock.wait(timeout)
     }
 
-    /// Serves the timers, and the sockets that the mirror holds as ready. While the workload's TAP takes
-    /// nothing more, only the timers.
+    /// Runs libslirp's timers and, if `socketsToo` is true, handles the ready sockets. Pass false while the workload's TAP device
+    /// is full.
     func serve(socketsToo: Bool) {
         library.poll(
             slirp, socketsToo ? 0 : 1,
@@ -99,8 +99,8 @@ final class SlirpStack {
         poll.clearReady()
     }
 
-    /// Decides the size of TCP segments. Four of them fill libslirp's window, and must fit into one frame of the kernel's, which
-    /// holds some 65,200 bytes.
+    /// The MRU, which determines the TCP segment size. Four segments fill libslirp's window, and must fit in one kernel frame of
+    /// about 65,200 bytes.
     private static let receiveUnit = StackNetwork.transmissionUnit - 44
 
     private static let startedAt = MonotonicTime.current()
@@ -117,7 +117,7 @@ final class SlirpStack {
         table.clock_get_ns = { _ in
             Int64(SlirpClock.reading(after: MonotonicTime.current() - SlirpStack.startedAt))
         }
-        // Timers are for IPv6's router advertisements, which are off.
+        // The timer callbacks are no-ops, because they are used only for IPv6 router advertisements, which are disabled.
         table.timer_new = { _, _, _ in nil }
         table.timer_free = { _, _ in }
         table.timer_mod = { _, _, _ in }
@@ -136,14 +136,14 @@ final class SlirpStack {
         return table
     }
 
-    /// libslirp's window is 64 KiB: with a small buffer behind it, a slow reader closes it below one
-    /// segment, and the workload's kernel waits for its persist timer.
+    /// Enlarges a socket's send buffer. With a small one, a slow reader shrinks libslirp's 64 KiB window below one segment, and
+    /// the workload's kernel stalls until its persist timer fires.
     private static func raiseSendBuffer(_ descriptor: Int32) {
         Socket.set(.sendBuffer, to: 1 << 20, on: descriptor)
     }
 
-    /// libslirp answers the workload's keepalive probes itself, so that a program which relies on them would
-    /// never hear that a host outside is gone. The socket probes in its place. Other sockets refuse the first option.
+    /// Enables TCP keepalive on an outside socket. libslirp answers the workload's own probes, so a program would otherwise never
+    /// learn that the remote host is down. Non-TCP sockets reject the first option.
     private static func watchOtherEnd(_ descriptor: Int32) {
         for (option, limit) in [
             (TCP_KEEPIDLE, Limits.keepaliveIdleSeconds), (TCP_KEEPINTVL, Limits.keepaliveIntervalSeconds),
@@ -156,7 +156,7 @@ final class SlirpStack {
 }
 
 extension Limits {
-    /// TCP keepalive's idle time, interval and count: a silent outside host counts as gone after 30 s.
+    /// The TCP keepalive idle time, interval and probe count. An unresponsive outside host is considered down after 30 s.
     static let keepaliveIdleSeconds: Int32 = 15
     static let keepaliveIntervalSeconds: Int32 = 5
     static let keepaliveProbesMaximum: Int32 = 3
@@ -164,12 +164,12 @@ extension Limits {
 
 extension SlirpStack.Context {
     static func of(_ opaque: UnsafeMutableRawPointer?) -> SlirpStack.Context {
-        // libslirp hands back what `slirp_new` was given.
+        // libslirp passes back the opaque pointer that was given to `slirp_new`.
         Unmanaged.fromOpaque(opaque.unsafelyUnwrapped).takeUnretainedValue()
     }
 }
 
-/// Which module `in_addr`'s field belongs to depends on what else was imported first; its layout doesn't.
+/// Returns `address` as an `in_addr`. Uses a bit cast, because the module that declares the struct's field depends on the import order.
 private func networkOrder(_ address: IPv4Address) -> in_addr {
     unsafeBitCast(address.number.bigEndian, to: in_addr.self)
 }

@@ -1,6 +1,6 @@
 import Primitives
 
-/// Tells whether sockets close so often that libslirp's buffers are worth reusing, at twice the memory for each.
+/// Detects whether sockets close so often that libslirp's buffers are worth reusing, which doubles the memory for each.
 struct SocketChurn {
     private static let closesMinimum = 64
     private static let period = MonotonicTime.Duration.seconds(1)
@@ -11,7 +11,7 @@ struct SocketChurn {
 
     mutating func closed() { closes += 1 }
 
-    /// - Returns: whether the churn is high; nil if that hasn't changed.
+    /// Returns whether the churn is now high, or nil if that hasn't changed.
     mutating func change(at now: MonotonicTime) -> Bool? {
         let isReached = closes >= Self.closesMinimum
         guard isReached || now - periodStart >= Self.period else { return nil }

@@ -4,8 +4,8 @@ import Identity
 import Primitives
 import SystemIO
 
-/// Either end of the socket between sidecar and user-space stack: non-blocking, one message a packet, with a bounded queue for
-/// what the socket doesn't take at once.
+/// Either end of the socket between the sidecar and its user-space network stack. It is non-blocking, carries one message per
+/// packet, and has a bounded queue for messages that can't be sent immediately.
 struct StackChannel {
     let descriptor: Int32
     private var queue = StackQueue()
@@ -13,28 +13,27 @@ struct StackChannel {
 
     struct Packet {
         var bytes: [UInt8]
-        /// Goes along with the message, and is closed once it is gone; -1 for none.
+        /// A descriptor to send with the message and then close, or -1 for none.
         var flow: Int32 = -1
     }
 
     enum Received {
         case message(ArraySlice<UInt8>, flow: Int32)
         case nothing
-        /// The other end is gone, or has sent a malformed message.
+        /// The other end has closed, or has sent a malformed message.
         case end
     }
 
     init(descriptor: Int32) {
         self.descriptor = descriptor
         buffer = Array(repeating: 0, count: Limits.stackMessageBytesMaximum)
-        // A datagram of the largest size must fit, with what the kernel adds; the default may be less.
+        // Enlarge the send buffer, because the default may not fit a maximum-size datagram plus the kernel's overhead.
         Socket.set(.sendBuffer, to: 1 << 20, on: descriptor)
     }
 
     var isBlocked: Bool { !queue.isEmpty }
 
-    /// Sends, or queues. False where the queue has room for no more than `reserve`: the message is dropped,
-    /// its descriptor closed.
+    /// Sends or queues a packet. If no more than `reserve` queue slots are free, drops it, closes its descriptor and returns false.
     mutating func send(_ packet: Packet, leaving reserve: Int = 0) -> Bool {
         if queue.isEmpty, transmit(packet) { return true }
         guard queue.append(packet, leaving: reserve) else {
@@ -44,12 +43,12 @@ struct StackChannel {
         return true
     }
 
-    /// Sends what has waited, as far as the socket takes it.
+    /// Sends queued packets until the socket is full.
     mutating func flush() {
         while let packet = queue.first, transmit(packet) { queue.removeFirst() }
     }
 
-    /// True where the message is gone: sent, or there is nobody to take it, which `receive` will tell.
+    /// Tries to send a packet, and returns false if it must be retried. A closed peer counts as sent, because `receive` reports that.
     private func transmit(_ packet: Packet) -> Bool {
         var flow = packet.flow
         let sent = packet.bytes.withUnsafeBytes {
@@ -75,7 +74,7 @@ struct StackChannel {
         return .message(buffer[0..<size], flow: count > 0 ? flow : -1)
     }
 
-    /// Closes the socket, and what waits to go through it.
+    /// Closes the socket and the descriptors of all queued packets.
     mutating func end() {
         while let packet = queue.first {
             if packet.flow >= 0 { close(packet.flow) }
@@ -85,7 +84,7 @@ struct StackChannel {
     }
 }
 
-/// Packets that wait, first in first out, limited in number and age.
+/// A FIFO queue of packets, limited in count and total size.
 private struct StackQueue {
     private var packets: [StackChannel.Packet] = []
     private var start = 0
@@ -106,7 +105,7 @@ private struct StackQueue {
     mutating func removeFirst() {
         byteCount -= packets[start].bytes.count
         start += 1
-        // Sent packets leave the array now and then, so that taking one costs amortized constant time.
+        // Compact the array only occasionally, so that removing a packet takes amortized constant time.
         guard start >= 64, start * 2 >= packets.count else { return }
         packets.removeFirst(start)
         start = 0

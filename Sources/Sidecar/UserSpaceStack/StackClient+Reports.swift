@@ -1,4 +1,4 @@
-// Validates and handles the reports of the stack's process, which isn't trusted.
+// Validates and handles the reports of the user-space stack's process, which isn't trusted.
 
 import CLinuxShims
 import Glibc
@@ -25,7 +25,7 @@ extension StackClient {
         }
     }
 
-    /// Returns false if the report breaks the protocol.
+    /// Handles a report. Returns false if it violates the protocol.
     private func take(_ report: StackReport, flow: Int32) -> Bool {
         if case .flow(let id, let tuple) = report {
             return take(flow, id.number, tuple)
@@ -67,7 +67,7 @@ extension StackClient {
             if flow >= 0 { close(flow) }
             return false
         }
-        // Withdrawn, while the connection was on its way.
+        // Reset the connection if its endpoint was withdrawn while the report was in transit.
         let isLate = served[tuple.destination] == false
         guard let delegate, !isLate else {
             reset(from: Endpoint(tuple.destination), to: Endpoint(tuple.source))
@@ -80,7 +80,7 @@ extension StackClient {
         return true
     }
 
-    /// Whether the connection was asked for and let in, or goes where connections are let in unasked.
+    /// Returns whether the stack may open this flow: either its query was approved, or its destination needs no query.
     private func mayOpen(_ number: UInt64, _ tuple: FourTuple) -> Bool {
         guard number <= StackClient.numberMask else { return false }
         if let known = running?.questions.removeValue(forKey: number) {
@@ -94,8 +94,8 @@ extension StackClient {
             && meshRange.isDialled(tuple.destination.address)
     }
 
-    /// Remembers a question. Some are never followed by a flow: the workload gave up, or the stack refused
-    /// for want of an answer. Numbers grow, so that the lowest are the oldest.
+    /// Records a connection query from the stack, evicting the oldest (lowest-numbered) at the limit. Some never lead to a flow,
+    /// because the workload gave up or the stack timed out.
     private func admit(_ number: UInt64, _ tuple: FourTuple) -> Bool {
         guard number <= StackClient.numberMask, let count = running?.questions.count,
             running?.questions[number] == nil
@@ -109,13 +109,13 @@ extension StackClient {
         return true
     }
 
-    // MARK: Question numbers
+    // MARK: Query IDs
 
     static let generationShift: UInt64 = 40
     static let numberMask: UInt64 = 1 << generationShift - 1
     static let generationMask: UInt64 = 1 << 24 - 1
 
-    /// Combines the process's question number with that process's generation.
+    /// Returns a query ID that is unique across restarts, by combining the stack's query number with its process generation.
     private func ownID(_ number: UInt64) -> StackQuestionID {
         StackQuestionID(number: generation << StackClient.generationShift | number)
     }

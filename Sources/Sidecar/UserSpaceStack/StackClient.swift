@@ -1,15 +1,14 @@
-// The sidecar's side of the user-space stack.
+// The sidecar's interface to the user-space network stack.
 //
 // Theory of operation
 //
-//   Most workloads never send a frame into their TAP, so nothing runs for it: the sidecar only waits for the
-//   TAP to become readable. The first frame starts the stack's process, which then reads the TAP alone. When
-//   the process ends, for whatever reason, everything that it carried is gone, and the next frame starts
-//   another one, after a pause that grows while they keep ending early. The allow-list lives here, and each
-//   new process is told it again.
+//   Most workloads never send a frame to their TAP device, so no stack runs: the sidecar only waits for the TAP to become
+//   readable. The first frame starts the stack's process, which then reads the TAP exclusively. If the process exits, all of its
+//   connections are lost, and the next frame starts a new one, after a backoff that grows while processes keep exiting early. The
+//   allow-list is stored here, and is sent to each new process.
 //
-//   The process reads hostile frames, so nothing that it says is believed beyond "this workload asked": what
-//   breaks the protocol, or names addresses that aren't the workload's to name, ends it.
+//   The process parses untrusted frames, so its reports are treated only as requests from this workload. It is killed if it
+//   violates the protocol or uses addresses that don't belong to the workload.
 
 import Glibc
 import Identity
@@ -22,12 +21,12 @@ import Workloads
 
 package final class StackClient {
     package struct Settings {
-        /// The workload's TAP, non-blocking; the client doesn't close it.
+        /// The workload's non-blocking TAP device. `StackClient` doesn't close it.
         package var tap: CInt
         /// The workload's own virtual address.
         package var own: IPv4Address
         package var datapath: WorkloadConfiguration.Datapath
-        /// Starts and ends the process, which the sidecar may not do itself.
+        /// Starts and stops the stack's process, which the sidecar isn't allowed to do itself.
         package var starter: any StackStarter
 
         package init(
@@ -45,26 +44,27 @@ package final class StackClient {
     let events: SocketEvents
     weak var delegate: (any StackClientDelegate)?
     private var hasStarted = false
-    /// Between the end of a process and the moment when the next one may start.
+    /// Whether the restart backoff after a process's exit is in progress.
     private var isPaused = false
-    /// The receiver of the next backlog, and the timer that ends its wait.
+    /// The completion handler and timeout of a pending `settle` call.
     private var settling: (body: (DrainBacklog?) -> Void, timeout: Scheduled<Void>)?
     var running: Running?
-    /// Counts the processes, so that a question of an earlier one finds no answer.
+    /// The number of the current stack process, so that late answers to an earlier process's queries are ignored.
     var generation: UInt64 = 0
     private var pause = StackClient.pauses.lowerBound
     private var allowances: [Allowance: MonotonicTime?] = [:]
     private var ranges: [EgressRange: MonotonicTime?] = [:]
-    /// Where connections are let in unasked; false once that was withdrawn, since some may be on their way.
+    /// The endpoints to which the stack accepts connections without querying. A withdrawn one is kept as false, because
+    /// connections may still be in transit.
     private(set) var served: [IPv4Endpoint: Bool] = [:]
-    /// Datagrams for the workload that found no room.
+    /// The number of datagrams for the workload that were dropped because the queue was full.
     package private(set) var droppedDatagramCount: UInt64 = 0
 
     struct Running {
         var channel: StackChannel
         var startedAt: MonotonicTime
         var isFlushing = false
-        /// Questions by the process's own numbers, and whether they were let in.
+        /// The pending connection queries, keyed by the stack process's own numbers, and whether each was approved.
         var questions: [UInt64: (tuple: FourTuple, isOpen: Bool)] = [:]
     }
 
@@ -74,10 +74,10 @@ package final class StackClient {
     }
 
     private static let pauses = TimeAmount.milliseconds(100)...TimeAmount.seconds(10)
-    /// A process that ends after so long doesn't count as ending early.
+    /// How long a process must have run for the restart backoff to reset.
     private static let goodLife = MonotonicTime.Duration.seconds(60)
     static let messagesAtOnce = 64
-    /// Room in the queue that datagrams leave to commands.
+    /// The number of queue slots that datagrams may not use, because they are reserved for commands.
     private static let reserve = Limits.stackQueueMaximum / 2
 
     package init(_ settings: Settings, events: SocketEvents, delegate: any StackClientDelegate) {
@@ -88,16 +88,16 @@ package final class StackClient {
 
     deinit { precondition(!hasStarted, "a StackClient was released without stop()") }
 
-    /// Whether the process is there.
+    /// Whether the stack's process is running.
     package var isRunning: Bool { running != nil }
 
-    /// Waits for the first frame from now on. Call it once, on the event loop.
+    /// Starts waiting for the workload's first frame. Call this once, on the event loop.
     package func start() {
         hasStarted = true
         begin()
     }
 
-    /// Starts the process at once if programs may be waiting on orphaned connections.
+    /// Starts the process immediately if programs may be waiting on orphaned connections; otherwise waits for a frame.
     private func begin() {
         if delegate?.orphans(of: self).isEmpty == false { startProcess() } else { awaitFrame() }
     }
@@ -106,22 +106,22 @@ package final class StackClient {
         events.watchOnce(settings.tap, for: Readable { [weak self] in self?.frameCame() })
     }
 
-    /// Starts the process without a frame of the workload, which is about to get one.
+    /// Starts the process without waiting for a frame, because a datagram is about to be sent to the workload.
     func wake() {
         guard hasStarted, running == nil, !isPaused else { return }
         events.unwatch(settings.tap)
         startProcess()
     }
 
-    /// Reports that a descriptor is readable, without reading it: a TAP whose first frame is the process's, a socket whose
-    /// messages carry descriptors.
+    /// Reports that a descriptor is readable without reading from it. Used for the TAP, whose frames belong to the stack's
+    /// process, and for the socket whose messages carry descriptors.
     private final class Readable: SocketHandler {
         private let body: () -> Void
         init(_ body: @escaping () -> Void) { self.body = body }
         func ready(_ events: UInt32) { body() }
     }
 
-    /// Ends the process and the waiting, permanently.
+    /// Permanently stops the process, and stops waiting for frames.
     package func stop() {
         guard hasStarted else { return }
         end(nil)
@@ -129,9 +129,9 @@ package final class StackClient {
         hasStarted = false
     }
 
-    /// Has the process take the exited workload's last frames, and close the connections that it has delivered.
+    /// Asks the stack to process the exited workload's last frames, and to close the connections that it has fully delivered.
     ///
-    /// - Parameter body: gets the remaining backlog, or nil if the process doesn't answer in time.
+    /// - Parameter body: called with the remaining backlog, or nil if the process doesn't respond in time.
     package func settle(atMost duration: TimeAmount, _ body: @escaping (DrainBacklog?) -> Void) {
         guard running != nil else { return body(DrainBacklog()) }
         let timeout = events.eventLoop.assumeIsolated().scheduleTask(in: duration) { [weak self] () -> Void in
@@ -141,7 +141,7 @@ package final class StackClient {
         command(.settle)
     }
 
-    /// Resets the connections that lead out of the mesh, and calls `body` once they are reported.
+    /// Resets all egress connections, and calls `body` once the stack has reported them.
     package func abandon(atMost duration: TimeAmount, _ body: @escaping () -> Void) {
         command(.abandon)
         settle(atMost: duration) { _ in body() }
@@ -153,7 +153,7 @@ package final class StackClient {
         body(backlog)
     }
 
-    // MARK: What the sidecar says
+    // MARK: Commands to the stack
 
     package func answer(_ id: StackQuestionID, _ answer: StackAnswer) {
         let number = id.number & StackClient.numberMask
@@ -168,8 +168,8 @@ package final class StackClient {
         command(.answer(StackQuestionID(number: number), answer))
     }
 
-    /// Connections to `endpoint` are opened without `asks`, until `withdraw`. Where there are too many
-    /// endpoints, they are asked for.
+    /// Lets the stack accept connections to `endpoint` without querying the delegate, until `withdraw`. Has no effect if there
+    /// are too many endpoints.
     package func serve(_ endpoint: Endpoint) {
         guard let endpoint = IPv4Endpoint(endpoint), meshRange.isDialled(endpoint.address) else { return }
         if served.count >= Limits.stackForwardsMaximum { served = served.filter(\.value) }
@@ -184,7 +184,7 @@ package final class StackClient {
         command(.withdraw(endpoint))
     }
 
-    /// Has the stack hand over the DNS questions for these servers outside the mesh, in place of any earlier ones.
+    /// Makes the stack forward to the sidecar the DNS queries for these name servers outside the mesh, replacing any earlier list.
     package func answerQuestions(at servers: [Endpoint]) {
         let current = Set(servers.compactMap { IPv4Endpoint($0) }.filter { !meshRange.contains($0.address) })
         for former in served.keys where !meshRange.contains(former.address) && !current.contains(former) {
@@ -196,12 +196,13 @@ package final class StackClient {
         }
     }
 
-    /// Also true of a former server, since a question to it may be on its way.
+    /// Returns whether the sidecar answers DNS queries sent to `server`. Also true for a former server, because a query may still
+    /// be in transit.
     package func answersQuestions(at server: Endpoint) -> Bool {
         IPv4Endpoint(server).map { !meshRange.contains($0.address) && served[$0] != nil } ?? false
     }
 
-    /// A datagram to the workload. One that finds no room is dropped, as UDP may.
+    /// Sends a datagram to the workload. The datagram is dropped if the queue is full, as UDP allows.
     package func send(_ datagram: [UInt8], from source: Endpoint, to destination: Endpoint) {
         guard let tuple = FourTuple(source, destination), datagram.count <= Limits.datagramBytesMaximum,
             var running
@@ -215,7 +216,7 @@ package final class StackClient {
         flushSoon()
     }
 
-    /// The datagram that the workload sent from `source` found nobody: its program hears "refused".
+    /// Sends the workload a port unreachable error for its datagram from `source`, so that its program gets ECONNREFUSED.
     package func refuse(datagramFrom source: Endpoint, to destination: Endpoint) {
         guard let tuple = FourTuple(source, destination) else { return }
         command(.unreachable(tuple))
@@ -226,26 +227,27 @@ package final class StackClient {
         if let tuple = FourTuple(source, destination) { command(.reset(tuple)) }
     }
 
-    /// Resets the workload's connection after the bytes that its socket has taken.
+    /// Resets the workload's connection after delivering the data already written to its socket.
     package func resetAfterData(from source: Endpoint, to destination: Endpoint) {
         if let tuple = FourTuple(source, destination) { command(.resetAfterData(tuple)) }
     }
 
-    /// Allows the end of the connection's socket to reach the workload as a FIN.
+    /// Tells the stack that the socket's EOF is a clean close, which it should forward to the workload as a FIN.
     package func finish(from source: Endpoint, to destination: Endpoint) {
         if let tuple = FourTuple(source, destination) { command(.finish(tuple)) }
     }
 
-    /// Flows of both protocols to `endpoint` may be opened until then. Nil: as long as nothing revokes it,
-    /// for an address that the configuration lists itself; such a one may also be private, or this host's.
-    /// - Returns: false for IPv6, for an address that can't be allowed so, and where the list is full.
+    /// Allows TCP and UDP flows to `endpoint` until the given time. A nil time means until revoked, and is used for addresses
+    /// listed in the configuration, which may also be private or this host's.
+    ///
+    /// - Returns: false for IPv6, for an address that can't be allowed in this way, or if the allow-list is full.
     @discardableResult
     package func allow(_ endpoint: Endpoint, until: MonotonicTime?) -> Bool {
         guard let endpoint = IPv4Endpoint(endpoint) else { return false }
         let wanted = [FlowProtocol.tcp, .udp].map { Allowance(endpoint: endpoint, flowProtocol: $0) }
         switch AddressReach(endpoint.address) {
         case .never: return false
-        // An existing allowance may still be given an end.
+        // A private address can't get a new time-limited allowance, but an existing allowance may be given an expiry.
         case .inward where until != nil && allowances[wanted[0]] == nil: return false
         case .inward, .outward: break
         }
@@ -259,7 +261,7 @@ package final class StackClient {
         return true
     }
 
-    /// No new flows to `endpoint`; those that are open are reset.
+    /// Blocks new flows to `endpoint`, and resets the open ones.
     package func revoke(_ endpoint: Endpoint) {
         guard let endpoint = IPv4Endpoint(endpoint) else { return }
         for flowProtocol in [FlowProtocol.tcp, .udp] {
@@ -268,7 +270,8 @@ package final class StackClient {
         }
     }
 
-    /// Allows a range of addresses or ports in the same way.
+    /// Allows egress to a range of addresses or ports until the given time, or until revoked if it is nil. Returns false if the
+    /// list is full.
     @discardableResult
     package func allow(_ range: EgressRange, until: MonotonicTime?) -> Bool {
         if ranges.count >= Limits.stackRangesMaximum {
@@ -292,7 +295,8 @@ package final class StackClient {
         allowances = allowances.filter { $0.value.map { now < $0 } ?? true }
     }
 
-    /// Without a process there is nobody to command: the next one learns the allow-list at its start.
+    /// Sends a command to the stack's process. Does nothing if none is running, because the next one receives the allow-list when
+    /// it starts.
     private func command(_ command: StackCommand) {
         guard running != nil else { return }
         if running?.channel.send(StackChannel.Packet(bytes: command.encoded())) == false {
@@ -311,7 +315,7 @@ package final class StackClient {
         }
     }
 
-    // MARK: The process's life
+    // MARK: Process lifecycle
 
     private func frameCame() { if hasStarted, running == nil { startProcess() } }
 
@@ -328,7 +332,7 @@ package final class StackClient {
             events.watchAll(
                 SocketEvents.input, of: channel, for: Readable { [weak self] in self?.takeReports() })
         else { return end("cannot poll the control socket: \(SystemError("epoll_ctl"))") }
-        // A frame is usually waiting already, and a process without the allow-list would refuse it.
+        // Queue the allow-list before starting the process, because a frame is usually waiting and would otherwise be refused.
         queueInitialCommands()
         guard running != nil else { return }
         do { try settings.starter.startStack(channel: processEnd) } catch { end("failed to start: \(error)") }
@@ -348,7 +352,7 @@ package final class StackClient {
         for tuple in delegate?.orphans(of: self) ?? [] { command(.disown(tuple)) }
     }
 
-    /// - Parameter reason: nil when the sidecar itself ends it.
+    /// Stops the stack's process. If there is a `reason`, reports it and schedules a restart; nil means a deliberate stop.
     func end(_ reason: String?) {
         guard var running else { return }
         self.running = nil
@@ -364,7 +368,7 @@ package final class StackClient {
         waitAgain()
     }
 
-    /// Frames wait in the TAP meanwhile.
+    /// Waits for the backoff before allowing a new process to start. Frames queue in the TAP device meanwhile.
     private func waitAgain() {
         isPaused = true
         events.later(pause) { [weak self] in

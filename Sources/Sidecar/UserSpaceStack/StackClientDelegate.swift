@@ -7,29 +7,29 @@ import SystemIO
 import Transport
 import Workloads
 
-/// The receiver of the workload's traffic through its TAP. All calls come on the client's event loop.
+/// Receives the traffic that the workload sends through its TAP device. All methods are called on the `StackClient`'s event loop.
 package protocol StackClientDelegate: AnyObject {
-    /// The workload opens a TCP connection to a virtual address, which is held until `answer`: within
-    /// `Limits.stackAnswerTime`, or, after `wait`, within `Limits.stackWaitTime`.
+    /// Called when the workload opens a TCP connection to a virtual IP. The connection is held until `answer` is called, which
+    /// must happen within `Limits.stackAnswerTime`, or within `Limits.stackWaitTime` after `wait`.
     func stack(
         _ stack: StackClient, asks id: StackQuestionID, from source: Endpoint, to destination: Endpoint)
-    /// A connection that was answered with `open` is established. `flow` is a connected, non-blocking unix
-    /// stream socket, and the delegate's to close. Its end is a FIN only if a message says so (`StackConnection`).
+    /// Called when an approved connection is established. `flow` is a connected, non-blocking Unix stream socket that the
+    /// delegate must close. Its EOF means a FIN only if a separate message says so (`StackConnection`).
     func stack(
         _ stack: StackClient, opened flow: CInt, for id: StackQuestionID, from source: Endpoint,
         to destination: Endpoint)
-    /// The workload has sent a FIN after the bytes in the connection's socket, or the connection was reset.
+    /// Called when the workload has sent a FIN after the data in the connection's socket (`isClean`), or the connection was reset.
     func stack(_ stack: StackClient, ended id: StackQuestionID, isClean: Bool)
-    /// The workload sent a datagram to a virtual address; answer with `send` or `refuse`, or not at all.
+    /// Called when the workload sends a datagram to a virtual IP. The delegate may respond with `send` or `refuse`.
     func stack(
         _ stack: StackClient, received datagram: [UInt8], from source: Endpoint, to destination: Endpoint)
-    /// A flow out of the mesh was opened, refused or closed.
+    /// Called when an egress flow is opened, refused or closed.
     func stack(_ stack: StackClient, reports egress: EgressReport)
     func stack(_ stack: StackClient, counts counters: StackCounters)
-    /// The process is gone, and the egress flows and unanswered questions with it. Flows that were handed
-    /// over have to be reset. It starts again with the next frame.
+    /// Called when the stack's process has exited, losing its egress flows and pending queries. The delegate must reset the flows
+    /// that it was handed. The next frame starts a new process.
     func stack(_ stack: StackClient, ended reason: String)
-    /// The workload's connections that a lost stack process carried, each with the workload's end first.
+    /// Returns the workload's connections that a previous stack process was carrying, each with the workload as its source.
     func orphans(of stack: StackClient) -> [FourTuple]
 }
 
@@ -38,7 +38,7 @@ extension StackClientDelegate {
 }
 
 extension EgressReport {
-    /// This report as an input of the core.
+    /// This report, converted to an input for the sidecar core.
     package var input: SidecarCore.Input {
         let source = Endpoint(tuple.source)
         let destination = Endpoint(tuple.destination)
@@ -78,10 +78,10 @@ extension FourTuple {
     }
 }
 
-/// Starts and ends the user-space stack's process. The launcher does that, since a sidecar may execute nothing.
+/// Starts and stops the user-space stack's process. The launcher does the work, because a sidecar may not exec.
 package protocol StackStarter: AnyObject {
-    /// - Parameter channel: the process's end, which stays the caller's.
+    /// Starts the process. `channel` is the process's end of the socket; the caller retains ownership.
     func startStack(channel: CInt) throws(SystemError)
-    /// Ends the process that was started last, whatever it is doing.
+    /// Kills the most recently started process.
     func endStack()
 }

@@ -2,14 +2,14 @@ import Identity
 import Primitives
 import SidecarLogic
 
-/// A connection of the workload on `slirp`, which reaches the sidecar as a unix socket.
+/// A connection of the workload on the `slirp` datapath, which reaches the sidecar as a Unix socket.
 ///
-/// A unix socket has no reset, and ends in the same way when a process dies. Each side therefore tells the other how the
-/// connection ends, and an end without that message is a reset.
+/// A Unix socket can't be reset, and its EOF looks the same when a process dies. So each side tells the other how the connection
+/// ends, and an EOF without that message is treated as a reset.
 final class StackConnection {
     let id: StackQuestionID
     private weak var stack: StackClient?
-    /// The virtual address, and the workload's own endpoint.
+    /// The peer's virtual endpoint, and the workload's own endpoint.
     private let peer: Endpoint
     private let workload: Endpoint
 
@@ -20,12 +20,12 @@ final class StackConnection {
         self.stack = stack
     }
 
-    /// Allows the socket's end to reach the workload as a FIN. Call it before the socket is shut down.
+    /// Tells the stack to forward the socket's EOF to the workload as a FIN. Call this before shutting down the socket.
     func finish() { stack?.finish(from: peer, to: workload) }
 
     /// Resets the workload's connection immediately.
     func reset() { stack?.reset(from: peer, to: workload) }
 
-    /// Resets the workload's connection after the bytes that the socket has taken.
+    /// Resets the workload's connection after delivering the data already written to the socket.
     func resetAfterData() { stack?.resetAfterData(from: peer, to: workload) }
 }

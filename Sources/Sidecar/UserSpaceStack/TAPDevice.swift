@@ -5,14 +5,14 @@ import Primitives
 import SidecarLogic
 import Workloads
 
-/// The workload's TAP: frames in and out, and a queue for those that it doesn't take at once. A frame of
-/// libslirp's is never dropped while there is room: a lost one stalls its connection for a second.
+/// Reads and writes frames on the workload's TAP device, queueing those that it can't accept immediately. libslirp's frames
+/// aren't dropped while the queue has room, because each loss stalls a connection for a second.
 struct TAPDevice {
     let descriptor: Int32
     private var queue: [[UInt8]] = []
     private(set) var droppedCount: UInt64 = 0
     private let buffer: UnsafeMutableRawBufferPointer
-    /// While frames are read, an acknowledgement waits for the next one, which may say more.
+    /// Whether pure ACKs are delayed while a batch of frames is read, because a later ACK may supersede them.
     private var delays = false
     private var delayed: (acknowledgement: BareAcknowledgement, frame: [UInt8])?
 
@@ -22,7 +22,8 @@ struct TAPDevice {
         buffer = .allocate(byteCount: EthernetFrame.headerCount + Int(UInt16.max), alignment: 16)
     }
 
-    /// Has the kernel pass several TCP segments as one frame, which saves a read and a write for each. It works without, too.
+    /// Enables TAP offloads if the launcher supports them, so that the kernel passes several TCP segments as one frame. This only
+    /// saves system calls.
     func enableOffloads() {
         if getenv(MESH_TAP_OFFLOADS_VARIABLE) != nil { _ = mesh_set_tap_offloads(descriptor, 1) }
     }
@@ -38,7 +39,7 @@ struct TAPDevice {
         return HardwareAddress(withUnsafeBytes(of: bytes) { Array($0) })
     }
 
-    /// The next frame, in a buffer that the next call overwrites; nil: none now.
+    /// Returns the next frame in a buffer that the next call overwrites, or nil if none is available.
     func read() -> UnsafeRawBufferPointer? {
         let count = Glibc.read(descriptor, buffer.baseAddress, buffer.count)
         guard count > 0 else { return nil }
@@ -92,7 +93,8 @@ struct TAPDevice {
         queue.removeFirst(sent)
     }
 
-    /// False where there is no room now. Any other failure (the device is down) can't be mended by waiting.
+    /// Writes a frame, and returns false if the device is full. Other errors, such as the device being down, drop the frame
+    /// because waiting wouldn't help.
     private func put(_ frame: UnsafeRawBufferPointer) -> Bool {
         let count = Glibc.write(descriptor, frame.baseAddress, frame.count)
         return count >= 0 || errno != EAGAIN && errno != ENOBUFS

@@ -12,8 +12,8 @@ import Workloads
 
 /// Handles the traffic on the workload's TAP device: egress on both datapaths, and mesh traffic on `slirp`.
 final class TAPNetwork: StackClientDelegate {
-    /// How long a replacement sidecar retries dials. It usually reconnects to its callees within a tenth of
-    /// this time.
+    /// How long a replacement sidecar retries the workload's connection attempts. It usually reconnects to its callees within a
+    /// tenth of this time.
     private static let reconnectionTimeout = MonotonicTime.Duration.seconds(2)
 
     private let driver: Driver
@@ -26,7 +26,7 @@ final class TAPNetwork: StackClientDelegate {
     /// Endpoints that were allowed before the stack existed.
     private var pendingEndpoints: [(Endpoint, MonotonicTime?)] = []
     private var pendingRanges: [(EgressRange, MonotonicTime?)] = []
-    /// Peers' ports that the workload may dial, on `slirp`.
+    /// The peers' ports to which the workload may connect on the `slirp` datapath.
     private var listeners: Set<StackListener> = []
 
     init(_ driver: Driver) { self.driver = driver }
@@ -111,7 +111,7 @@ final class TAPNetwork: StackClientDelegate {
         answer(id, of: stack, after: RefusedDial(source: source, destination: destination, .tcp))
     }
 
-    /// Answers once the callee has been asked for the port.
+    /// Approves or refuses a connection once its callee has been asked whether it serves the port.
     private func answer(_ id: StackQuestionID, of stack: StackClient, after dial: RefusedDial) {
         driver.dials.hold(dial) { [unowned self, weak stack] in
             guard let stack else { return }
@@ -166,8 +166,8 @@ final class TAPNetwork: StackClientDelegate {
 
     // MARK: Listeners
 
-    /// On `slirp` a listener is an entry in the stack. For other endpoints the stack asks before it completes
-    /// a connection.
+    /// Registers a listener on the `slirp` datapath, where it is just an entry in the stack. For other endpoints, the stack
+    /// queries the sidecar before completing a connection.
     func listen(_ address: IPAddress, _ port: ServicePort) {
         let endpoint = Endpoint(address, port.port)
         listeners.insert(StackListener(endpoint, port.protocol))
@@ -219,11 +219,10 @@ final class TAPNetwork: StackClientDelegate {
         driver.logger.error("the user-space stack exited and will restart on the next packet: \(reason)")
     }
 
-    /// Answers queries at the addresses of the host's current name servers, which are read at most every 20
-    /// ms.
+    /// Makes the sidecar answer DNS queries sent to the host's current name servers, whose list is reread at most every 20 ms.
     ///
-    /// A host program sends queries there after the host has replaced /etc/resolv.conf, until init has
-    /// mounted the workload's own file again. Some resolvers cache the file for seconds.
+    /// A program without an image sends queries there after the host has replaced /etc/resolv.conf, until init has remounted the
+    /// workload's own file. Some resolvers cache the file for seconds.
     private func refreshHostNameServers() {
         let now = MonotonicTime.current()
         guard driver.core.configuration.image.name.isEmpty, now >= hostNameServersReadAt + .milliseconds(20)

@@ -1,4 +1,4 @@
-// Measures libslirp's sockets for the gate, which decides how their connections end.
+// Measures the queues of libslirp's sockets for `StackGate`, which decides how their connections are closed.
 
 import CLinuxShims
 import Glibc
@@ -8,9 +8,10 @@ import SystemIO
 import Workloads
 
 extension UserSpaceStack {
-    /// Does the work that depends on libslirp's buffers. Called while the mirror knows what each socket waits for.
+    /// Lets the gate review closing connections, based on the state of libslirp's buffers. Must be called while `PollMirror` has
+    /// this round's requested events.
     ///
-    /// - Returns: the longest time until the next call, in milliseconds; nil for no limit.
+    /// - Returns: the maximum time until the next call, in milliseconds, or nil for no limit.
     func reviewEnds(_ slirp: SlirpStack) -> Int32? {
         var pause: Int32?
         for flow in gate.flowsUnderReview {
@@ -40,29 +41,30 @@ extension UserSpaceStack {
         guard let flow = flows[descriptor], flow.flowProtocol == .tcp else { return }
         gate.socketClosed(
             flow, hasError: hasError, hasToWrite: slirp.poll.hasToWrite(descriptor), at: .current())
-        // A failed write would make libslirp send a FIN to the far side, or drop what it has read.
+        // Hide the failure from libslirp, because a failed write would make it send a FIN to the other side or drop data that it
+        // has read.
         if gate.hasSocketFailed(flow) || hasError && gate.isResetting(flow) {
             _ = slirp.poll.hideFailure(of: descriptor, hasInput: false)
         }
     }
 
-    /// Whether the socket's stream has ended with a FIN after `count` bytes, modulo 2³², all of which libslirp has read.
+    /// Returns whether the socket received a FIN after `count` bytes (modulo 2³²), and libslirp has read them all.
     func isAtEnd(_ flow: StackFlow, after count: UInt32) -> Bool {
         guard let descriptor = sockets[flow], Socket.unreadByteCount(of: descriptor) == 0 else {
             return false
         }
-        // A unix socket has no counter, and the sidecar announces its FIN instead.
+        // A Unix socket has no byte counter. The sidecar announces its FIN with a message instead.
         guard isOutsideConnection(flow) else { return true }
         return UserSpaceStack.receivedByteCount(of: descriptor).map(UInt32.init(truncatingIfNeeded:)) == count
             &+ 1
     }
 
-    /// Whether the flow's socket is a TCP socket. Connections to virtual addresses have unix sockets.
+    /// Returns whether the flow is a TCP connection to outside the mesh. Connections to virtual IPs use Unix sockets instead.
     func isOutsideConnection(_ flow: StackFlow) -> Bool {
         flow.flowProtocol == .tcp && !meshRange.contains(flow.destination.address)
     }
 
-    /// The bytes that have arrived at a TCP socket, including a FIN; nil for any other socket.
+    /// Returns the number of bytes that a TCP socket has received, counting a FIN as one, or nil for any other socket.
     private static func receivedByteCount(of descriptor: Int32) -> UInt64? {
         var sent: UInt64 = 0
         var received: UInt64 = 0
@@ -70,7 +72,7 @@ extension UserSpaceStack {
         return mesh_count_bytes(descriptor, &sent, &received, &end) == 0 ? received : nil
     }
 
-    /// Frees what libslirp holds of finished connections. Their FINs were passed on after their last bytes.
+    /// Releases libslirp's state for finished connections, whose data and FINs have all been forwarded.
     private func releaseFinished(_ slirp: SlirpStack) {
         for flow in gate.takeFinished() {
             if let frame = gate.release(flow) { give(frame, to: slirp, flow: nil) }
@@ -79,7 +81,7 @@ extension UserSpaceStack {
 
     // MARK: After the workload's exit
 
-    /// Closes the outside connections that have sent everything, and tells the sidecar what the others have left.
+    /// Closes the egress connections that have sent all their data, and reports the backlog of the rest to the sidecar.
     private func reportBacklog(_ slirp: SlirpStack) {
         isBacklogDue = false
         guard gate.exchangesEnds else { return report(.settled) }
@@ -94,7 +96,7 @@ extension UserSpaceStack {
                 backlog += DrainBacklog(connections: 1, bytes: unsent)
             }
         }
-        // libslirp doesn't say how much it holds.
+        // Count one byte for each socket with data buffered in libslirp, which doesn't report the amount.
         backlog.bytes += sockets.values.count(where: slirp.poll.hasToWrite)
         report(
             .backlog(

@@ -1,20 +1,20 @@
-// `mesh-sidecar userland-stack`: the process that reads the workload's frames.
+// The `mesh-sidecar userland-stack` process, which runs the user-space network stack on the workload's frames.
 //
 // Theory of operation
 //
-//   The sidecar starts it when the first frame comes, with its end of a socketpair as descriptor 3 and the
-//   TAP as descriptor 4. Before it reads a byte of either it closes itself in: an empty root, a user
-//   namespace without capabilities, and a list of system calls without open, exec or trace. It holds no
-//   key. It stays in the host's network namespace, since allowed egress is libslirp's to dial.
+//   The sidecar has it started on the first frame, with a socket to the sidecar as descriptor 3 and the TAP as descriptor 4.
+//   Before reading from either, it enters a sandbox: an empty root, a user namespace without capabilities, and a seccomp filter
+//   without open, exec or ptrace. It holds no key. It stays in the host's network namespace, because libslirp opens the allowed
+//   egress connections.
 //
-//   One thread does everything in turn: libslirp says what it waits for, epoll waits for that, for the TAP
-//   and for the sidecar's socket; then libslirp serves its sockets, and a bounded number of frames and
-//   commands are taken. The pure `StackGate` judges every frame; its effects are carried out here. What
-//   libslirp opens while it is given a frame belongs to the flow of that frame: that is how the far end of
-//   a connection, which arrives at our own unix socket without any address, gets its four-tuple.
+//   A single thread works in rounds. libslirp lists its sockets; epoll waits for them, the TAP and the sidecar's socket; then
+//   libslirp serves its sockets, and a bounded number of frames and commands are processed. `StackGate`, which does no I/O,
+//   filters every frame, and its effects are performed here. A socket that libslirp opens while processing a frame belongs to
+//   that frame's flow. That is how a connection that arrives at this process's Unix socket, without an address, gets its
+//   four-tuple.
 //
-//   Back-pressure: while the sidecar's socket or the TAP takes nothing more, no frame is read, so that
-//   every queue here is bounded by what one round can add. The workload's kernel then queues, and drops.
+//   Back-pressure: no frame is read while the sidecar's socket or the TAP is full, so every queue here is bounded by what one
+//   round can add. The workload's kernel then queues and drops packets.
 
 import CLinuxShims
 import Glibc
@@ -36,21 +36,21 @@ package final class UserSpaceStack {
     /// The flow of each of libslirp's sockets.
     private(set) var flows: [Int32: StackFlow] = [:]
     private(set) var sockets: [StackFlow: Int32] = [:]
-    /// The flow whose frame libslirp is being given, and whether it has opened a socket meanwhile.
+    /// The flow of the frame that libslirp is currently processing, and whether it has opened a socket for it.
     private var current: (flow: StackFlow?, hasOpened: Bool) = (nil, false)
-    /// Frames that libslirp gets once it has returned from the call that asked for them.
+    /// The frames to feed to libslirp once it has returned from the current call.
     private var injections: [[UInt8]] = []
-    /// Sockets of libslirp's with an error or a hang-up, until they have been looked at.
+    /// The error and hang-up events of libslirp's sockets that haven't been handled yet.
     private var closed: [mesh_readiness] = []
     private var ready = [mesh_readiness](repeating: mesh_readiness(), count: 128)
-    /// Storage for effects, while nobody uses it.
+    /// A reusable array for the gate's effects.
     private var spareEffects: [StackGate.Effect] = []
-    /// The sidecar waits to hear that all frames have been taken.
+    /// Whether the sidecar is waiting for a report that all of the workload's frames have been processed.
     private var isSettling = false
-    /// All frames have been taken, and the sidecar is told what is left at the start of the next round.
+    /// Whether all frames have been processed, so that the backlog is reported to the sidecar at the start of the next round.
     var isBacklogDue = false
     private var isEnded = false
-    /// Whether a socket was there since memory was last given back.
+    /// Whether any socket has been opened since memory was last returned to the system.
     private var mayHoldMemory = true
     private var churn = SocketChurn()
     private var failureAt = MonotonicTime(nanoseconds: 0)
@@ -58,10 +58,11 @@ package final class UserSpaceStack {
     var isTAPBlocked: Bool { tap.isBlocked }
 
     private static let framesAtOnce = 64
-    /// Covers all commands that may be queued: a socket's close must not overtake the reset that was sent before it.
+    /// The maximum number of commands per round. It covers all that can be queued, so that a socket's close can't overtake an
+    /// earlier reset command.
     private static let commandsAtOnce = 2 * Limits.stackQueueMaximum
 
-    /// - Parameter listener: where libslirp's connections to virtual addresses arrive; -1 on `veth`.
+    /// Creates the stack. `listener` is the Unix socket that receives libslirp's connections to virtual IPs, or -1 with `veth`.
     init?(
         _ library: SlirpLibrary, own: IPv4Address, hardware: HardwareAddress,
         datapath: WorkloadConfiguration.Datapath,
@@ -81,7 +82,7 @@ package final class UserSpaceStack {
         guard slirp != nil, epoll >= 0 else { return nil }
     }
 
-    /// Returns when the sidecar has closed its end.
+    /// Runs the stack until the sidecar closes its socket.
     package func run() {
         guard let slirp else { return }
         wait(for: channel.descriptor, writing: false, isKnown: false)
@@ -117,13 +118,13 @@ package final class UserSpaceStack {
         let wasBlocked = (tap.isBlocked, channel.isBlocked)
         if tap.isBlocked { tap.flush() }
         if channel.isBlocked { channel.flush() }
-        // Before libslirp reads its sockets: a reset comes before the end of the connection that it is of.
+        // Handle commands before libslirp reads its sockets, so that a reset command precedes the EOF of its connection.
         if readsCommands { takeCommands(slirp) }
         for event in closed {
             socketClosed(event.descriptor, hasError: event.events & UInt32(MESH_READY_ERR) != 0, slirp)
         }
         closed.removeAll(keepingCapacity: true)
-        // Also with nothing ready: it moves libslirp's clock, by which it judges what comes next.
+        // Call libslirp even if nothing is ready, because that advances its clock, which it uses for the frames that follow.
         slirp.serve(socketsToo: !tap.isBlocked)
         inject(slirp)
         if readsFrames || isSettling { takeFrames(slirp) }
@@ -143,8 +144,8 @@ package final class UserSpaceStack {
 
     private var isIdle: Bool { gate.socketCount == 0 && !gate.hasOpenings }
 
-    /// How long to wait, in milliseconds. libslirp would always be woken each second; without a connection
-    /// it has nothing to do then, and what it held is given back after one.
+    /// Returns the poll timeout in milliseconds. libslirp's one-second timeout is ignored while there are no connections, except
+    /// for a single wakeup to release memory.
     private func timeout(_ timeout: UInt32) -> Int32 {
         var wait = !isIdle ? Int64(timeout) : mayHoldMemory ? 1000 : .max
         if let deadline = gate.nextDeadline {
@@ -160,11 +161,12 @@ package final class UserSpaceStack {
         var events: UInt32 = 0
         if reading { events |= UInt32(MESH_READY_IN) }
         if writing { events |= UInt32(MESH_READY_OUT) }
-        // A hang-up comes in any case; without a bit the descriptor would be taken out.
+        // Request errors if nothing else is wanted, because an empty mask would unregister the descriptor. Hang-ups are reported
+        // regardless.
         _ = mesh_epoll_want(epoll, descriptor, events == 0 ? UInt32(MESH_READY_ERR) : events, isKnown ? 1 : 0)
     }
 
-    /// While anything waits to go out, no frame is read.
+    /// Updates the epoll interest for the TAP and the sidecar's socket, so that no frame is read while output is queued.
     private func rearm() {
         wait(for: channel.descriptor, writing: channel.isBlocked, isKnown: true)
         wait(
@@ -196,7 +198,7 @@ package final class UserSpaceStack {
         returnEffects(&effects)
     }
 
-    /// An empty array, with the storage of the last one: a frame costs no allocation.
+    /// Returns an empty effects array that reuses earlier storage, so that handling a frame doesn't allocate.
     private func borrowEffects() -> [StackGate.Effect] {
         defer { spareEffects = [] }
         return spareEffects
@@ -207,7 +209,7 @@ package final class UserSpaceStack {
         swap(&spareEffects, &effects)
     }
 
-    /// Lets the gate decide, and carries out what it says.
+    /// Calls `decide` on the gate, and performs the resulting effects.
     func perform(
         _ slirp: SlirpStack, _ decide: (inout StackGate, inout [StackGate.Effect]) -> Void
     ) {
@@ -251,12 +253,12 @@ package final class UserSpaceStack {
         current.flow = nil
     }
 
-    /// Resets for libslirp that its own frames called for.
+    /// Feeds libslirp the queued reset frames that were generated in response to its own output.
     private func inject(_ slirp: SlirpStack) {
         while let frame = injections.popLast() { give(frame, to: slirp, flow: nil) }
     }
 
-    // MARK: The sidecar
+    // MARK: Communicating with the sidecar
 
     private func takeCommands(_ slirp: SlirpStack) {
         for _ in 0..<UserSpaceStack.commandsAtOnce {
@@ -307,7 +309,8 @@ package final class UserSpaceStack {
         }
     }
 
-    /// Where the kernel doesn't say, the address counts as the host's, which no network opens.
+    /// Returns the scope of `address`. If the kernel can't tell, it is treated as this host's, which no network-wide egress rule
+    /// allows.
     private static func scope(of address: IPv4Address) -> AddressScope {
         switch mesh_address_place(address.number.bigEndian) {
         case Int32(MESH_PLACE_ELSEWHERE): .elsewhere
@@ -316,14 +319,15 @@ package final class UserSpaceStack {
         }
     }
 
-    /// A name's owner chooses its addresses, and may choose one of this host.
+    /// Returns false for a time-limited allowance to one of this host's addresses, because the owner of a DNS name could point it
+    /// there.
     private func mayAllow(_ address: IPv4Address, _ until: MonotonicTime?) -> Bool {
         until == nil || mesh_is_own_address(address.number.bigEndian) == 0
     }
 
     func report(_ report: StackReport, flow: Int32 = -1) {
-        // A full queue means that the sidecar has taken nothing for a long time. It hears of a datagram or
-        // a connection no more, as if the network had lost it.
+        // Drop the report if the queue is full, which means that the sidecar hasn't read for a long time. The effect is like
+        // packet loss.
         _ = channel.send(StackChannel.Packet(bytes: report.encoded(), flow: flow))
         if channel.isBlocked { rearm() }
     }
@@ -336,7 +340,7 @@ package final class UserSpaceStack {
         report(.flow(id, gate.tuple(of: flow)), flow: accepted)
     }
 
-    // MARK: The process
+    // MARK: Socket name and logging
 
     static let socketName = "flows"
 

@@ -5,15 +5,14 @@ import Primitives
 import Transport
 import Workloads
 
-/// The life of the user-space stack's process, from its arguments to its end.
+/// The entry point of the user-space stack's process: parses its arguments, enters the sandbox and runs the stack.
 package enum UserSpaceStackProcess {
     /// `mesh-sidecar userland-stack DATAPATH ADDRESS`.
     package static let subcommand = StackLaunch.subcommand
     package static let channelDescriptor = StackLaunch.channelDescriptor
     package static let tapDescriptor = StackLaunch.tapDescriptor
 
-    /// - Parameter arguments: those that follow the command.
-    /// - Returns: the exit code.
+    /// Runs the stack with the `arguments` that follow the subcommand, and returns the exit code.
     package static func run(_ arguments: [String]) -> Int32 {
         guard arguments.count == 2, let datapath = WorkloadConfiguration.Datapath(rawValue: arguments[0]),
             datapath != .auto, let own = IPv4Address(arguments[1])
@@ -53,8 +52,8 @@ package enum UserSpaceStackProcess {
         return 0
     }
 
-    /// Confines the process, except for its system calls. Returns the listener, -1 where there is none, and how many sockets
-    /// libslirp may hold.
+    /// Enters the sandbox, except for the seccomp filter. Returns the listener (-1 if there is none) and the maximum number of
+    /// libslirp sockets.
     package static func confine(forwards: Bool) -> (listener: Int32, flowsMaximum: Int)? {
         var limit = rlimit()
         getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit)
@@ -64,7 +63,7 @@ package enum UserSpaceStackProcess {
         var step: UnsafePointer<CChar>?
         let result = mesh_sandbox(
             UInt32(descriptors), forwards ? UserSpaceStack.socketName : nil, &listener, &step)
-        // The change of user namespace may have cleared it.
+        // Set the parent-death signal again, because changing the user namespace may have cleared it.
         mesh_set_parent_death_signal(SIGKILL)
         guard result == 0 else {
             let failed = step.map { String(cString: $0) } ?? "enter the sandbox"

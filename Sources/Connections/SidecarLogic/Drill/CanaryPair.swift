@@ -1,12 +1,11 @@
-// Two workloads that exist for a drill only: who they are, and what their permission is.
+// The identities and configurations of the two synthetic workloads (canaries) that a drill uses.
 
 import Identity
 import Primitives
 import Workloads
 
-/// The canaries of one drill: a trust domain of their own that lives in memory, one workload that calls
-/// and one that serves. No other sidecar believes them, and they believe no other, so that nothing of a
-/// drill can touch a real flow.
+/// The two synthetic workloads of a drill, a caller and a callee, in their own in-memory trust domain. No other sidecar trusts
+/// them and they trust no other, so a drill can't affect a real flow.
 package struct CanaryPair: Sendable {
     package struct Canary: Sendable {
         package let instance: InstanceID
@@ -18,15 +17,15 @@ package struct CanaryPair: Sendable {
 
     package let caller: Canary
     package let callee: Canary
-    /// The port that canary flows go to; another port stays permitted, so that the session stays wanted.
+    /// The port to which canary flows connect. A second port stays permitted throughout, so that the session stays open.
     package static let port = ServicePort(1, .tcp)
     private static let otherPort: UInt16 = 2
 
-    /// Bytes of randomness that `init` needs.
+    /// The number of random bytes that `init` requires.
     package static let seedByteCount = 9 * 32
     private static let lifetime = MonotonicTime.Duration.seconds(600)
 
-    /// - Parameter seed: `seedByteCount` random bytes; another number is a programmer's error.
+    /// Creates the canaries' keys and certificates from `seed`, which must contain exactly `seedByteCount` random bytes.
     package init(seed: [UInt8], at now: WallTime) throws(CertificateError) {
         precondition(seed.count == CanaryPair.seedByteCount)
         func part(_ index: Int) -> [UInt8] { Array(seed[(index * 32)..<(index * 32 + 32)]) }

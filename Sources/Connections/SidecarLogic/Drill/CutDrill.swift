@@ -1,15 +1,14 @@
-// The course of a drill: open canary flows, withdraw their permission, see when they are cut.
+// The state machine of a drill, which opens synthetic (canary) flows, withdraws their permission, and measures when they are cut.
 //
 // Theory of operation
 //
 //   preparing ──▶ opening ──▶ flowing ──▶ withdrawn ──▶ quiet ──┐
 //       ▲                                                       │  until there are enough samples
-//       └──────────────── permission given back ◀───────────────┘
+//       └───────────────── permission restored ◀────────────────┘
 //
-//   In turn the caller's and the callee's own permission is withdrawn: by its config, as a reload does.
-//   A sample is one flow: the time from the withdrawal until both of its ends were cut. No byte may move
-//   at either end after that, and bytes that did are counted. `CutDrill` is told what happens and what
-//   time it is, and says what to do next.
+//   The caller's and the callee's permissions are withdrawn alternately, by changing the config as a reload does. Each flow
+//   yields one sample: the time from the withdrawal until both of its ends were cut. No data may be transferred at either end
+//   after that, and any that is gets counted. `CutDrill` does no I/O: it receives events and the time, and returns the next step.
 
 import Primitives
 
@@ -25,7 +24,7 @@ package struct CutDrill: Sendable {
         case wait
         /// Open this number of canary flows.
         case open(Int)
-        /// Take the permission away at this side, and call `withdrew` right before.
+        /// Withdraw the permission on this side, calling `withdrew` immediately beforehand.
         case withdraw(Side)
         /// Restore the permission.
         case restore(Side)
@@ -53,11 +52,11 @@ package struct CutDrill: Sendable {
     private var phaseStart: MonotonicTime
     private var canaries: [UInt64: Canary] = [:]
     private var side = Side.caller
-    /// Nanoseconds from the withdrawal to the later of the two cuts, of each flow.
+    /// For each flow, the nanoseconds from the withdrawal until both ends were cut.
     package private(set) var samples: [UInt64] = []
-    /// The longest time from a withdrawal to a byte that still moved.
+    /// The longest time from a withdrawal to a flow's last transferred byte, in nanoseconds.
     package private(set) var lastByteMaximum: UInt64 = 0
-    /// Bytes that moved at an end after it was cut. None may.
+    /// The number of bytes transferred at an end after it was cut, which should be zero.
     package private(set) var bytesAfterCut: UInt64 = 0
 
     package init(samples: Int, at now: MonotonicTime) {
@@ -65,7 +64,7 @@ package struct CutDrill: Sendable {
         phaseStart = now
     }
 
-    // MARK: What happens
+    // MARK: Events
 
     package mutating func opened(_ flow: UInt64) { canaries[flow] = Canary() }
 
@@ -82,12 +81,12 @@ package struct CutDrill: Sendable {
         if canaries[flow]?.cutAt[side.rawValue] == nil { canaries[flow]?.cutAt[side.rawValue] = now }
     }
 
-    /// To be called right before the permission is taken away.
+    /// Records the time of a withdrawal. Call this immediately before withdrawing the permission.
     package mutating func withdrew(at now: MonotonicTime) { enter(.withdrawn(now), at: now) }
 
-    // MARK: What to do
+    // MARK: Choosing the next step
 
-    /// - Parameter isPermitted: whether the caller knows that it may open the flows.
+    /// Returns the next step of the drill. `isPermitted` is whether the caller currently knows that it may open the flows.
     package mutating func next(isPermitted: Bool, at now: MonotonicTime) -> Step {
         guard now - phaseStart < Limits.drillTimeout else {
             return .fail("the canary flows were \(what) within \(Limits.drillTimeout.milliseconds) ms")
@@ -100,7 +99,7 @@ package struct CutDrill: Sendable {
             return .open(min(Limits.drillFlowsMaximum, wanted - samples.count))
         case .opening:
             guard !canaries.values.contains(where: { $0.cutAt != [nil, nil] }) else {
-                // The flows were opened too early: the caller's view of its permission was stale.
+                // Start over, because the flows were opened while the caller's view of its permission was stale.
                 enter(.preparing, at: now)
                 return .wait
             }
@@ -153,12 +152,12 @@ package struct CutDrill: Sendable {
 /// Order statistics of a drill's samples.
 package struct DrillFigures: Hashable, Sendable {
     package let samples: Int
-    /// Nanoseconds; of the nearest rank, so that each is a sample.
+    /// The median in nanoseconds. Percentiles use the nearest-rank method, so each is an actual sample.
     package let p50: UInt64
     package let p99: UInt64
     package let maximum: UInt64
 
-    /// Nil without samples.
+    /// Computes the statistics, or returns nil if `samples` is empty.
     package init?(_ samples: [UInt64]) {
         let sorted = samples.sorted()
         guard let last = sorted.last else { return nil }
@@ -171,9 +170,9 @@ package struct DrillFigures: Hashable, Sendable {
 }
 
 extension Limits {
-    /// Cuts that one drill measures.
+    /// The maximum number of samples in one drill.
     package static let drillSamplesMaximum = 1_000
-    /// Canary flows at once.
+    /// The maximum number of concurrent canary flows in a drill.
     package static let drillFlowsMaximum = 8
     /// How long one step of a drill may take.
     package static let drillTimeout = MonotonicTime.Duration.seconds(5)

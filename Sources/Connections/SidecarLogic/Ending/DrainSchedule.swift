@@ -1,22 +1,22 @@
-// Decides how long a sidecar outlives its program.
+// Decides how long a sidecar keeps running after its program has exited.
 //
 // Theory of operation
 //
-//   The kernel delivers a socket's queued bytes after its program has exited, and the sidecar must do the same. The shell
-//   measures the backlog repeatedly, and this value says whether to keep waiting.
+//   The kernel delivers a socket's queued data after its program has exited, and the sidecar must do the same. The sidecar's
+//   driver measures the backlog repeatedly, and this value decides whether to keep waiting.
 //
-//   Bytes keep the sidecar running while they move. Work without a measurable end gets one second: datagrams, a FIN without
-//   data, and streams to sidecars of earlier releases, which drop their buffers when the session closes.
+//   The sidecar keeps running while data is being delivered. Work whose completion can't be measured gets one second: datagrams,
+//   a FIN without data, and streams to sidecars of earlier releases, which drop their buffers when the session closes.
 
 import Identity
 import Primitives
 
 /// The traffic of an exited program that hasn't been delivered yet.
 package struct DrainBacklog: Hashable, Sendable {
-    /// The connections that aren't finished.
+    /// The number of connections that haven't finished.
     package var connections: Int
     package var bytes: Int
-    /// Whether there is work without a measurable end.
+    /// Whether there is work whose completion can't be measured, which gets a fixed grace period.
     package var needsGrace: Bool
 
     package init(connections: Int = 0, bytes: Int = 0, needsGrace: Bool = false) {
@@ -36,7 +36,7 @@ package struct DrainSchedule: Sendable {
     package enum Cause: Hashable, Sendable {
         case stalled
         case limitReached
-        /// The launcher received a signal, or has ended.
+        /// The launcher has received a stop signal or has exited.
         case interrupted
         /// The launcher is of an earlier release, and kills its sidecar three seconds after the program's exit.
         case earlierLauncher
@@ -49,7 +49,8 @@ package struct DrainSchedule: Sendable {
     }
 
     private static let grace = MonotonicTime.Duration.seconds(1)
-    /// The signal that ended the program may reach the launcher twice, and mustn't cut off a last short message.
+    /// The minimum duration of an interrupted drain. The signal that stopped the program may reach the launcher twice, and must
+    /// not cut off a final short message.
     private static let shortest = MonotonicTime.Duration.milliseconds(200)
     private static let earlierLauncherTimeout = MonotonicTime.Duration.milliseconds(1_500)
 
@@ -58,7 +59,7 @@ package struct DrainSchedule: Sendable {
     private var graceEnd: MonotonicTime
     private var cutoff: (at: MonotonicTime, cause: Cause)?
 
-    /// - Parameter launcherWaits: whether the launcher waits for as long as the sidecar reports a backlog.
+    /// Starts the schedule. `launcherWaits` is whether the launcher keeps waiting while the sidecar reports a backlog.
     package init(launcherWaits: Bool, at now: MonotonicTime) {
         startedAt = now
         deadline = ProgressDeadline(stall: Limits.drainStallTimeout, limit: Limits.drainTimeout, at: now)
@@ -78,14 +79,14 @@ package struct DrainSchedule: Sendable {
         } else if backlog.connections == 0 && !backlog.needsGrace || now >= graceEnd || cause != nil {
             return .done
         }
-        // Most drains end within a few milliseconds, and a long one needn't be watched closely.
+        // Poll less often as time passes, because most drains finish within milliseconds and a long one needs no precision.
         let tenth = MonotonicTime.Duration(nanoseconds: (now - startedAt).nanoseconds / 10)
         return .wait(min(max(tenth, .milliseconds(1)), .milliseconds(50)))
     }
 }
 
 extension DrainSchedule.Cause {
-    /// The message for the user when `backlog` is given up.
+    /// Returns the message for the user when the undelivered `backlog` is abandoned.
     package func message(_ backlog: DrainBacklog) -> String {
         let reason: String =
             switch self {

@@ -19,13 +19,15 @@ package struct ProgressDeadline: Sendable {
         progressAt = now
     }
 
-    /// The wait for the bytes that precede a reset. It is short because a blocked writer is waiting for the error.
+    /// Returns the deadline for delivering the data that precedes a reset. It is short because a blocked writer is waiting for
+    /// the error.
     package static func beforeReset(at now: MonotonicTime) -> ProgressDeadline {
         ProgressDeadline(stall: Limits.resetStallTimeout, limit: Limits.resetTimeout, at: now)
     }
 
+    /// Returns why the wait has expired, or nil if it may continue.
+    ///
     /// - Parameter mark: any measure of the remaining work. A change counts as progress.
-    /// - Returns: nil while the wait may continue.
     package mutating func check(_ mark: Int, at now: MonotonicTime) -> Expiry? {
         if mark != self.mark {
             self.mark = mark
@@ -35,7 +37,7 @@ package struct ProgressDeadline: Sendable {
         return now - progressAt >= stall ? .stalled : nil
     }
 
-    /// The time until the next check, which grows while nothing moves.
+    /// Returns the delay until the next check, which grows while there is no progress.
     package func pause(at now: MonotonicTime) -> MonotonicTime.Duration {
         let tenth = MonotonicTime.Duration(nanoseconds: (now - progressAt).nanoseconds / 10)
         return min(max(tenth, .milliseconds(2)), .milliseconds(100))
@@ -43,15 +45,16 @@ package struct ProgressDeadline: Sendable {
 }
 
 extension Limits {
-    /// A reset waits for the bytes before it until they have stalled this long, and for `resetTimeout` at most.
+    /// How long the data that precedes a reset may stall before the reset is sent anyway. `resetTimeout` is the overall limit.
     package static let resetStallTimeout = MonotonicTime.Duration.seconds(1)
     package static let resetTimeout = MonotonicTime.Duration.seconds(30)
-    /// Sidecar and user-space stack announce an end before they close a socket, so only a lost message takes this long.
+    /// How long to wait for the message that says how a connection ended. The sidecar and user-space stack send it before closing
+    /// the socket, so this expires only if it is lost.
     package static let endAnnouncementTimeout = MonotonicTime.Duration.seconds(5)
-    /// A complete stream whose sender has gone waits this long for a stalled reader, about as long as the kernel would.
+    /// How long a complete stream whose sender has exited waits for a stalled reader. This is about as long as the kernel would wait.
     package static let orphanStallTimeout = MonotonicTime.Duration.seconds(300)
-    /// After the program's exit, its sidecar delivers bytes until they have stalled this long.
+    /// How long delivery may stall after the program's exit before its sidecar gives up.
     package static let drainStallTimeout = MonotonicTime.Duration.seconds(60)
-    /// The overall limit of a drain, and of a stream whose sender has gone.
+    /// The overall time limit for a drain, and for delivering a stream whose sender has exited.
     package static let drainTimeout = MonotonicTime.Duration.seconds(900)
 }

@@ -1,6 +1,6 @@
 extension Dictionary {
-    /// Changes the key's value in place, if it has one. `self[key]?.field = …` allocates, and moves the whole
-    /// value out and back.
+    /// Modifies the value for `key` in place, if there is one. `self[key]?.field = …` would allocate, and move the whole value
+    /// out and back.
     @inline(__always)
     mutating func change(_ key: Key, _ body: (inout Value) -> Void) {
         if let index = index(forKey: key) { body(&values[index]) }

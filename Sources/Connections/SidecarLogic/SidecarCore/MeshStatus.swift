@@ -46,7 +46,7 @@ package struct MeshStatus {
     /// The signed policy in force.
     package struct Policy {
         package var head: PolicyHead
-        /// Nil before the first policy.
+        /// The policy's mode, or nil before the first policy has arrived.
         package var mode: PolicyDocument.Mode?
         package var ruleCount: Int
         /// Whether two policies of one epoch conflict. Only a policy that supersedes both is accepted.
@@ -54,7 +54,8 @@ package struct MeshStatus {
         /// Whether flows are blocked because our certificate requires a policy that hasn't arrived.
         package var isBehind: Bool
         package var isOwnRevoked: Bool
-        /// Whether the policy requires beacons, and when the latest expires (nil before the first).
+        /// Whether the policy requires periodic freshness beacons. `freshUntil` is when the latest one expires, or nil before the
+        /// first.
         package var asksForBeacons: Bool
         package var freshUntil: MonotonicTime?
     }
@@ -62,7 +63,7 @@ package struct MeshStatus {
     package var peers: [Peer]
     package var calls: [Call]
     package var flowCount: Int
-    /// Nil before the first certificate.
+    /// The status of the signed policy, or nil before the first certificate.
     package var policy: Policy?
 }
 
@@ -91,7 +92,7 @@ extension SidecarCore {
     /// The signed policy in force, for `mesh explain`.
     package var signedPolicy: SignedPolicy? { exchange?.store.current }
 
-    /// The other ends of the established sessions.
+    /// The peer of each established session, with the sequence number of its trust bundle, if known.
     package var sessions: [(peer: SessionPeer, bundle: UInt64?)] {
         links.keys.sorted().compactMap { id in
             links[id].flatMap { link in link.session.map { ($0, link.peerBundle) } }

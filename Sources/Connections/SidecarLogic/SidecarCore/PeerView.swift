@@ -6,7 +6,7 @@ import SidecarProtocol
 import Workloads
 
 package struct PeerView: Sendable {
-    /// A port and the current combined verdict of both ends.
+    /// A port, and whether both ends currently allow connections to it.
     package struct Port: Hashable, Sendable {
         package let port: ServicePort
         package let verdict: Verdicts.Verdict
@@ -20,10 +20,10 @@ package struct PeerView: Sendable {
         package let age: MonotonicTime.Duration
         package let certificate: Certificate
         package let flowCount: Int
-        /// Whether the peer has reported the same policy head as ours.
+        /// Whether the peer has reported the same policy version (head) as this sidecar.
         package let isHeadEqual: Bool
         package let path: LinkPath
-        /// Why the session isn't direct; nil at the called end.
+        /// Why the session isn't a direct connection. Nil on the callee's side.
         package let obstacle: String?
     }
 
@@ -36,7 +36,7 @@ package struct PeerView: Sendable {
         package let why: String
     }
 
-    /// Whether `calls` lists the workload.
+    /// Whether this workload's `calls` setting lists the peer.
     package let isCalled: Bool
     /// The connection state, as in `GET /status`.
     package let state: String
@@ -48,9 +48,9 @@ package struct PeerView: Sendable {
     package let unconnected: [Unconnected]
     /// Whether initial discovery of the instances is over.
     package let isSettled: Bool
-    /// Nil until the callee has sent verdicts.
+    /// The callee's ports and whether this workload may call each, or nil until the callee has sent its access decisions.
     package let outbound: [Port]?
-    /// The ports of our `serves`, and whether the peer may call each.
+    /// The ports that this workload serves, and whether the peer may call each.
     package let inbound: [Port]
     /// Why the last dial failed; nil once one has succeeded.
     package let problem: String?
@@ -94,7 +94,7 @@ extension SidecarCore {
             obstacle: link.obstacle)
     }
 
-    /// Returns the callee's verdicts, overridden by local denials.
+    /// Returns the callee's access decision for each port, overridden by any local denial.
     private func outboundPorts(of name: WorkloadName, on link: LinkID) -> [PeerView.Port] {
         (links[link]?.verdicts?.ports ?? []).map { stated in
             let decision = decide(.outbound, name, stated.port, on: link)

@@ -28,7 +28,8 @@ extension SidecarCore {
         for name in callees.keys.sorted() { subscribe(to: name) }
         subscribeToReplicas()
         updateChannels()
-        // Hosts may have announced their workloads under roots that weren't known here.
+        // Resubscribe after a trust bundle change, because hosts may have announced workloads under root certificates that
+        // weren't known before.
         if isOtherBundle, !isFirst { resubscribe() }
         redecide()
         register()
@@ -60,7 +61,7 @@ extension SidecarCore {
         if isElsewhere { hostMoved() }
     }
 
-    /// Registers our certificates, announcements and tombstone with the node.
+    /// Registers this instance's certificates and announcements with the node, along with the tombstone that withdraws them.
     mutating func register() {
         guard let credential, isNodeConnected, !isStopping else { return }
         announcedSequence += 1
@@ -100,7 +101,7 @@ extension SidecarCore {
         }
         if topic == TopicName.service(configuration.workload) { announcement.mark(tag: statement?.tag) }
         announcement.mark(zone: endpoints.zone)
-        // If the announcement is too large, drop the zone first, and then the last addresses.
+        // If the announcement is too large, drop the zone first and then, if it has an instance tag, the last endpoints.
         while true {
             do { return try announcement.signed(by: credential.signingKey) } catch {
                 if announcement.zone != nil {
