@@ -1,15 +1,14 @@
-// The node's process: what starts, in which order, and how it ends.
+// The node's process: its startup order, and how it exits.
 //
 // Theory of operation
 //
-//   The first launch on a machine waits for the issuer's first certificate. So the sockets are bound before anything else: a
-//   client that connects early waits in the kernel's queue. Then the issuer is started, which makes the local domain while this
-//   process starts its event loop.
+//   The first launch on a machine waits for the issuer's first certificate. The sockets are therefore bound first, so that
+//   an early client waits in the kernel's backlog. The issuer is started next, and creates the local trust domain while
+//   this process starts its event loop.
 //
-//   Two threads. The first one waits for signals and for the ends of processes (ProcessWatch), starts
-//   the issuer again when it dies, and hands everything else to the event loop, which owns the topic
-//   table. The process ends by `exit` on either; the kernel closes what is open, drops the lock and
-//   ends the issuer.
+//   The main thread waits for signals and process exits (`ProcessWatch`), restarts the issuer if it dies, and passes
+//   everything else to the event loop thread, which owns the topic table. Either thread may call `exit`. The kernel then
+//   closes the descriptors, releases the lock and kills the issuer.
 
 import CLinuxShims
 import Glibc
@@ -34,7 +33,7 @@ enum Daemon {
         }
     }
 
-    /// Returns only by an error: the process ends where it decides to.
+    /// Runs the node. This function returns only by throwing, because the process terminates by calling `exit`.
     private static func serve(_ directory: RuntimeDirectory, isForeground: Bool) throws(FileError) {
         let paths = directory.paths
         let watch = try ProcessWatch(signals: [SIGTERM, SIGINT, SIGHUP, SIGIO])
@@ -64,14 +63,15 @@ enum Daemon {
         attend(watch, server, issuer: issuer, paths, on: eventLoop, logger)
     }
 
-    /// Waits for signals and for the ends of processes, and hands them on.
+    /// Waits for signals and process exits, restarts the issuer when needed, and forwards the other events to the event loop.
     private static func attend(
         _ watch: ProcessWatch, _ server: NIOLoopBound<TopicServer>, issuer started: IssuerProcess,
         _ paths: MeshPaths, on eventLoop: any EventLoop, _ logger: Logger
     ) -> Never {
         var issuer = started
         let reload = {
-            // A client that asks from here on may have changed the file since, and waits for the next turn.
+            // Mark the start of the reload before reading the file. A client that requests a reload later may have changed the
+            // file since, and waits for the next one.
             eventLoop.execute { server.value.beginReload() }
             let configuration = NodeConfigurationFile.load(paths)
             eventLoop.execute { server.value.reload(configuration) }
@@ -100,8 +100,8 @@ enum Daemon {
         }
     }
 
-    /// Nobody's terminal or directory is held by a process that outlives whoever started it. Standard error
-    /// becomes the log, and so holds what the Swift runtime says of a crash, too.
+    /// Detaches from the terminal and working directory, because the node outlives the process that started it. Standard error is
+    /// redirected to the log, which therefore also captures the Swift runtime's crash reports.
     private static func leaveTerminal(log path: String) throws(FileError) {
         let null = open("/dev/null", O_RDWR | O_CLOEXEC)
         guard null >= 0 else { throw FileError("/dev/null", call: "open") }
@@ -116,13 +116,13 @@ enum Daemon {
     }
 }
 
-/// The listening descriptors, kept for as long as the process lives.
+/// The node's listening sockets, which stay open for the lifetime of the process.
 struct NodeSockets: Sendable {
     let topics: Int32
     let issuer: Int32
 }
 
-/// How soon an issuer that died is started again: at once, unless it dies again and again.
+/// Throttles restarts of the issuer. A restart is immediate, unless the previous one was less than a second ago.
 private struct IssuerRestarts {
     private var last: MonotonicTime?
 
@@ -132,7 +132,7 @@ private struct IssuerRestarts {
     }
 }
 
-/// Where the issuer writes its log, and the node reads it.
+/// The pipe through which the issuer sends its log to the node.
 private struct LogPipe {
     let reader: Int32
     let writer: Int32

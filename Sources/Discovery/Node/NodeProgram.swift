@@ -1,14 +1,14 @@
-// mesh-node: one per user and host, started on demand, gone when nobody needs it.
+// The entry point of mesh-node. There is one node per user and host, which is started on demand and exits when it isn't needed.
 
 import Glibc
 
 package enum NodeProgram {
-    /// Exit code of mesh's own failure.
+    /// The exit code for a failure of mesh itself.
     static let failure: Int32 = 125
 
     package static func run(_ arguments: [String]) -> Never { exit(status(arguments)) }
 
-    /// The exit code, where there is nothing to serve, or no more.
+    /// Runs the mode that the arguments select, and returns the exit code if that mode returns.
     private static func status(_ arguments: [String]) -> Int32 {
         switch Array(arguments.dropFirst()) {
         case []: return Daemon.run(isForeground: false)
@@ -24,10 +24,10 @@ package enum NodeProgram {
         }
     }
 
-    /// Prints a message for this process's starter, as long as that is there.
+    /// Prints an error to standard error, where the process that started the node can see it until the node detaches.
     static func printError(_ text: String) { say("mesh-node: \(text)") }
 
-    /// A line on standard error, which is the node's log for its issuer.
+    /// Writes a line to standard error. For the issuer, this goes to the node's log.
     static func say(_ text: String) {
         let line = Array("\(text)\n".utf8)
         _ = write(STDERR_FILENO, line, line.count)

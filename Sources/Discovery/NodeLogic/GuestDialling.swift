@@ -3,27 +3,28 @@ import Primitives
 
 /// Chooses the one host that a guest stays connected to.
 ///
-/// Each guest ranks the hosts in its own order, which spreads the guests evenly. Without a connection it dials the
-/// hosts in that order, shortly after one another, and keeps the first that answers. A new guest knows only its inviter,
-/// so it tries once to move to its first choice. It keeps the old connection meanwhile, since the new host may be full.
+/// Each guest ranks the hosts in its own order, which spreads the guests evenly. While disconnected, it dials the hosts in that
+/// order in quick succession, and keeps the first that responds. A new guest knows only the host that invited it, so it tries
+/// once to move to its first choice. It keeps the old connection meanwhile, because the new host may be full.
 ///
 /// A host that refuses a guest still completes the handshake. Several short connections in a row therefore pause all dialling.
 struct GuestDialling: Sendable {
     let name: String
-    /// Since when the guest has had a connection.
+    /// The time since which the guest has been connected, or nil if it isn't.
     private var connectedSince: MonotonicTime?
     private var shortConnectionCount: UInt64 = 0
     private var pausedUntil = MonotonicTime(nanoseconds: 0)
 
     private static let moveDelay: MonotonicTime.Duration = .seconds(10)
     private static let moveTimeout: MonotonicTime.Duration = .seconds(6)
-    /// A host keeps a revoked guest's connection for 5 s, to show it the policy.
+    /// The duration below which a connection counts as refused. It exceeds the 5 s for which a host keeps a revoked guest
+    /// connected to send it the policy.
     private static let shortConnection: MonotonicTime.Duration = .seconds(8)
     private static let pauseMaximum: MonotonicTime.Duration = .seconds(30)
 
     init(name: String) { self.name = name }
 
-    /// When `addresses` may change by itself.
+    /// Returns the next time at which the result of `addresses` may change without any other event.
     func nextChange(after now: MonotonicTime) -> MonotonicTime? {
         guard let start = connectedSince.map({ $0 + Self.moveDelay }) else {
             return now < pausedUntil ? pausedUntil : nil
@@ -31,7 +32,7 @@ struct GuestDialling: Sendable {
         return [start, start + Self.moveTimeout].first { now < $0 }
     }
 
-    /// The guest has a new certificate, which hosts may accept.
+    /// Cancels the pause in dialling. Called when the guest has a new certificate, which hosts may accept.
     mutating func endPause() { (shortConnectionCount, pausedUntil) = (0, MonotonicTime(nanoseconds: 0)) }
 
     private mutating func disconnected(at now: MonotonicTime) {
@@ -41,13 +42,14 @@ struct GuestDialling: Sendable {
         pausedUntil = now + min(.milliseconds(125 << min(shortConnectionCount - 2, 10)), Self.pauseMaximum)
     }
 
-    /// The addresses to dial or to stay connected to, the best first.
+    /// Returns the addresses to dial or stay connected to, in order of preference.
     ///
     /// - Parameter linked: the dialled addresses of each connected host.
     mutating func addresses(
         hosts: [KnownHost], seeds: [String], linked: [String: [String]], at now: MonotonicTime
     ) -> [String] {
-        // Several hosts may have the same address on a bridge, and an earlier release would list the guest as a host.
+        // Skip addresses that a host without guest support also announces. Hosts may share a bridge address, and an earlier
+        // release would list the guest as a host.
         let doubtful: Set<Endpoint> = Set(hosts.filter { !$0.acceptsGuests }.flatMap(\.endpoints))
         let ranked: [(rank: UInt64, addresses: [String])] = hosts.filter(\.acceptsGuests).map { host in
             (rank(of: host.name), host.endpoints.filter { !doubtful.contains($0) }.map { "\($0)" })

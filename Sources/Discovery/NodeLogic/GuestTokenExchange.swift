@@ -16,7 +16,7 @@ package struct GuestTokenExchange {
         case token(SharedGuestToken)
     }
 
-    /// The parts of the token that each neighbour is sending.
+    /// The bytes received so far of the token that each neighbour is sending.
     private var partial: [Neighbour: [UInt8]] = [:]
 
     package init() {}

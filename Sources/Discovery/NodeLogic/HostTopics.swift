@@ -1,8 +1,8 @@
-// Which topics the sidecars of a host listen to, as other hosts are told of it.
+// The set of topics to which a host's sidecars subscribe, as announced to other hosts.
 //
-// A Bloom filter: each topic sets four of 1,024 bits, so that any number of them fits the announcement of a host. Its
-// reader never misses a topic that is listened to, and has about 1 % false positives if the host listens to a hundred.
-// A topic's id is a keyed hash already, and so chooses its bits itself.
+// It is a Bloom filter in which each topic sets four of 1,024 bits, so any number of topics fits into a host's announcement.
+// There are no false negatives, and about 1 % false positives with a hundred topics. A topic's ID is already a keyed hash, so its
+// bytes select the bits directly.
 
 import Identity
 import Primitives
@@ -40,13 +40,13 @@ package struct HostTopics: Hashable, Sendable {
 
     private static let wordCount = 16
 
-    /// Two bytes of the id for each bit.
+    /// Returns the four bit positions of a topic, each taken from two bytes of its ID.
     private static func positions(of topic: TopicID) -> [Int] {
         (0..<4).map { (Int(topic.bytes[2 * $0]) << 8 | Int(topic.bytes[2 * $0 + 1])) % (wordCount * 64) }
     }
 }
 
-// MARK: - In the announcement of a host
+// MARK: - Encoding in a host's announcement
 
 extension HostTopics {
     /// The key in the announcement's extensions.
@@ -56,7 +56,7 @@ extension HostTopics {
         words.flatMap { word in (0..<8).map { UInt8(truncatingIfNeeded: word >> (8 * UInt64($0))) } }
     }
 
-    /// Nil for another length.
+    /// Decodes a filter, or returns nil if the length is wrong.
     package init?(_ bytes: [UInt8]) {
         guard bytes.count == HostTopics.wordCount * 8 else { return nil }
         words = stride(from: 0, to: bytes.count, by: 8).map { start in
@@ -64,7 +64,8 @@ extension HostTopics {
         }
     }
 
-    /// A host that states no topics, or states them in an unknown form, listens to everything.
+    /// Reads the filter from a host's announcement. If it is missing or in an unknown format, the host is assumed to subscribe to
+    /// all topics.
     package init(of host: Announcement) {
         self = host.extensions[HostTopics.key].flatMap { HostTopics($0) } ?? .everything
     }

@@ -1,11 +1,11 @@
-// The signed policies on this disk.
+// The signed policies stored on this host's disk.
 //
-//   policy/current              the one in force, as signed
-//   policy/rival, rival-2, …    others, as long as they stand beside it
-//   policy/replaced-1, …        the last one of each other key; they come back if their successor's key is revoked
+//   policy/current              the policy in force, as signed
+//   policy/rival, rival-2, …    concurrent policies, while they are in force alongside it
+//   policy/replaced-1, …        the last policy of each other key; restored if its successor's key is revoked
 //
-// They are public, and believed by their signatures alone; they are their owner's all the same, as
-// everything of the state directory is.
+// Policies are public, and are trusted only for their signatures. The files are still private to their owner, like everything in
+// the state directory.
 
 import Identity
 import Primitives
@@ -14,7 +14,7 @@ import SystemIO
 import Workloads
 
 enum PolicyFiles {
-    /// Reads the policies that an earlier node saved, the one in force first.
+    /// Reads the policies that an earlier node process saved, starting with the current one.
     static func read(_ paths: MeshPaths) throws(FileError) -> [[UInt8]] { try read(paths.policyFiles) }
 
     static func readReplaced(_ paths: MeshPaths) throws(FileError) -> [[UInt8]] {
@@ -34,17 +34,17 @@ enum PolicyFiles {
         return policies
     }
 
-    /// Saves the policies, before anybody is told of them.
+    /// Saves the policies to disk. This must happen before they are reported to anyone.
     static func keep(_ policies: [[UInt8]], _ paths: MeshPaths) throws(FileError) {
         try Directory.makePrivate(paths.policyDirectory)
-        // The others first: after a crash on the way one is there twice, and none is lost.
+        // Write the current policy last, so that a crash in between can duplicate a policy but not lose one.
         for (path, bytes) in zip(paths.policyFiles, policies).reversed() {
             try FileBytes.replace(path, with: bytes)
         }
         for path in paths.policyFiles.dropFirst(policies.count) { try FileBytes.remove(path) }
     }
 
-    /// Other hosts have them too, so none waits for the disk.
+    /// Saves the replaced policies without syncing them to disk, because other hosts have them too.
     static func keep(replaced policies: [[UInt8]], _ paths: MeshPaths) throws(FileError) {
         let files = replacedFiles(paths)
         for (path, bytes) in zip(files, policies) where try read([path]) != [bytes] {

@@ -1,4 +1,5 @@
-// This host's zone, from its labels. The runner reports it, and the next node has to know it before the runner does so again.
+// Stores this host's zone, which the runner derives from its labels, so that a restarted node knows it before the runner reports
+// it again.
 
 import Logging
 import Primitives
@@ -12,7 +13,7 @@ enum ZoneFile {
             return try FileBytes.readPrivate(paths.zoneFile, limit: Limits.zoneBytesMaximum)
                 .flatMap { Zone(String(decoding: $0, as: UTF8.self)) }
         } catch {
-            // Callers on this host then prefer nobody but those on it, until the runner says it again.
+            // Continue without a zone. Until the runner reports it again, local callers prefer only instances on this host.
             logger.error("\(error)")
             return nil
         }

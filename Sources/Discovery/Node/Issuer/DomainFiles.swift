@@ -1,17 +1,17 @@
-// The trust domain on this disk: reading it, and making a local one at first use.
+// Reads the trust domain's files, and creates a local domain on first use.
 //
 // Theory of operation
 //
-//   trust/bundle          the trust bundle, as encoded
+//   trust/bundle          the encoded trust bundle
 //   trust/discovery.key   32 bytes
-//   trust/root.key        32 bytes; a local domain's alone, and the mark of one
-//   trust/manager.key     32 bytes; the root of a host that joined (ManagerRegistrar)
+//   trust/root.key        32 bytes; exists only for a local domain, and identifies it as one
+//   trust/manager.key     32 bytes; the root key of a host that joined (ManagerRegistrar)
 //   issuer/issuer.key     32 bytes
-//   issuer/issuer.cert    the issuer's certificate, as encoded
+//   issuer/issuer.cert    the issuer's encoded certificate
 //
-//   A local domain's trust directory is made beside its place, and renamed once it is whole and on the disk:
-//   nobody ever sees half of one. Its issuer follows, and can be made again from the root's key. Nothing
-//   else that is missing or damaged is ever replaced: the error names the file, and a person decides.
+//   A local domain's trust directory is created under a temporary name, and renamed once it is complete and synced, so
+//   a partial one is never visible. Its issuer is created next, and can be recreated from the root key. Any other
+//   missing or damaged file is never replaced automatically: the error names the file, and the operator decides.
 
 import Glibc
 import Identity
@@ -46,7 +46,7 @@ enum DomainFiles {
             inode: status.st_ino, seconds: status.st_mtim.tv_sec, nanoseconds: status.st_mtim.tv_nsec)
     }
 
-    /// The domain as a node needs it; nil where there is none yet.
+    /// Reads the domain's trust bundle and discovery key, or returns nil if there is no domain yet.
     static func published(in paths: MeshPaths) throws(FileError) -> Published? {
         guard
             let bytes = try FileBytes.readPrivate(
@@ -68,7 +68,7 @@ enum DomainFiles {
         return Published(bundle: bundle, discoveryKey: discoveryKey)
     }
 
-    /// Keeps others from changing the domain's files, until the descriptor is closed.
+    /// Takes an exclusive lock on the domain's files, and returns a descriptor that holds it until closed.
     static func lock(_ paths: MeshPaths) throws(FileError) -> Int32 {
         let lock = open(paths.trustLockFile, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0o600)
         guard lock >= 0 else { throw FileError(paths.trustLockFile, call: "open") }
@@ -80,7 +80,8 @@ enum DomainFiles {
         return lock
     }
 
-    /// The domain as its issuer needs it. Makes a local one where this user has none.
+    /// Reads the domain with its issuer's keys, and renews the issuer certificate if possible and due. Creates a local domain if
+    /// this user has none.
     static func issuer(in paths: MeshPaths, at now: Now) throws(FileError) -> IssuerDomain {
         try Directory.makePrivate(paths.state)
         let lock = try lock(paths)
@@ -112,7 +113,8 @@ enum DomainFiles {
         return domain
     }
 
-    /// mesh-system.service gives root's domain back when it stops, which a power failure prevents.
+    /// Throws if root's domain is still in the system service's directory. mesh-system.service moves it back when it stops, but a
+    /// power failure prevents that.
     private static func refuseSecondDomain(in paths: MeshPaths) throws(FileError) {
         var shared: MeshPaths = paths
         shared.domain = MeshPaths.systemDomain
@@ -153,7 +155,7 @@ enum DomainFiles {
 
 extension DomainFiles {
     private static func makeLocal(in paths: MeshPaths, at now: Now) throws(FileError) -> IssuerDomain {
-        // With an issuer but no trust directory, a domain was here. A new one in its place would be another.
+        // An issuer without a trust directory means that a domain existed here, so don't silently create a different one.
         guard access(paths.issuerCertificateFile, F_OK) != 0 else {
             throw FileError(
                 paths.trustDirectory, "missing, although \(paths.issuerDirectory) exists",
@@ -202,14 +204,14 @@ extension DomainFiles {
             issuerCertificate: certificate, rootKey: rootKey)
     }
 
-    /// Makes the trust directory, by rename. What an interrupted attempt left beside it is removed: it
-    /// never was a domain.
+    /// Creates the trust directory atomically, by renaming. Leftovers of an interrupted attempt are removed, because they never
+    /// formed a domain.
     private static func makeTrustDirectory(
         _ paths: MeshPaths, _ files: [(path: String, bytes: [UInt8])]
     ) throws(FileError) {
         let fresh = paths.trustDirectory + ".new"
         try removeTree(fresh)
-        // Launches of all users read the bundle of a shared node's domain; keys are for it alone everywhere.
+        // For a shared node, all users' launchers must be able to read the trust bundle. The keys always stay private.
         let isShared = RuntimeDirectory(paths: paths).isShared
         guard mkdir(fresh, isShared ? 0o711 : 0o700) == 0 else { throw FileError(fresh, call: "mkdir") }
         for file in files {
@@ -231,10 +233,10 @@ extension DomainFiles {
     }
 }
 
-// MARK: - Reading, and its errors
+// MARK: - Reading keys and reporting errors
 
 extension DomainFiles {
-    /// 32 bytes that only this user can read, or nil where there is no such file.
+    /// Reads a 32-byte secret from a file that only this user can read. Returns nil if the file doesn't exist.
     private static func secret(_ path: String, _ paths: MeshPaths) throws(FileError) -> SecretBytes? {
         guard var bytes = try FileBytes.readPrivate(path, limit: 4096, isSecret: true) else {
             return nil

@@ -1,13 +1,12 @@
-// The policy head that goes with each certificate, and whom the policy revokes.
+// Tracks the policy head (epoch and hash) that the issuer sends with each certificate, and the policy's revocations.
 //
 // Theory of operation
 //
-//   The node keeps the signed policy in policy/current, and others that stand beside it. The issuer reads them
-//   whenever they have changed, and believes them by their signatures alone, as a sidecar does: what any of them
-//   revokes is revoked. The highest head that it has ever seen lies in
-//   issuer/policy.head, written before the first certificate that carries it: if the policy's file is
-//   lost, or an older one is put in its place, certificates go on naming the newer head. New sidecars then
-//   let nothing pass until they find that policy at a peer or a node, which is what a rollback deserves.
+//   The node stores the signed policy in policy/current, with any concurrent policies beside it. The issuer rereads
+//   them whenever they change, and trusts them only for their signatures, as a sidecar does. A revocation in any of
+//   them applies. The highest head ever seen is saved in issuer/policy.head before the first certificate carries it.
+//   If the policy file is lost or rolled back, certificates therefore still name the newer head, and new sidecars
+//   block all traffic until they obtain that policy from a peer or a node.
 
 import Glibc
 import Identity
@@ -25,7 +24,7 @@ struct IssuedPolicyHead {
 
     init(paths: MeshPaths) { self.paths = paths }
 
-    /// The head for a certificate that is made now. A file that can't be read or verified is logged, and left out.
+    /// Returns the policy head for a certificate issued now. A policy file that can't be read or verified is logged and ignored.
     mutating func current(of domain: IssuerDomain) throws(FileError) -> PolicyHead {
         let id = domain.bundle.id
         if !hasRead { try readSaved() }
@@ -41,7 +40,7 @@ struct IssuedPolicyHead {
         return saved?.head ?? .initial(of: id)
     }
 
-    /// Why nobody gets a certificate under this name or for this instance any more; nil where that isn't so.
+    /// Returns the reason for refusing a certificate if the policy revokes the request's workload or instance, and otherwise nil.
     func refusal(of request: IssuerRequest) -> String? {
         var subjects: [PolicyRevocation.Subject] = [.instance(request.instance)]
         if case .workload(let workload) = request.subject { subjects.append(.identity(workload)) }
@@ -52,7 +51,7 @@ struct IssuedPolicyHead {
             + " see `mesh policy show`"
     }
 
-    /// Whether the key is revoked, of an issuer, an operator or a policy.
+    /// Returns whether the policy revokes the issuer, operator or policy key with this ID.
     func revokes(_ keyID: [UInt8]) -> Bool { revocations[.issuer(keyID: keyID)] != nil }
 
     private mutating func readSaved() throws(FileError) {

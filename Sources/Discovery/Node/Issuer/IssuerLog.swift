@@ -6,7 +6,7 @@ import NIOCore
 import NIOPosix
 import Primitives
 
-/// Reads lines from the issuer's pipe. A line longer than a log line is cut into several.
+/// Reads lines from the issuer's pipe and logs them. A line that exceeds the log's line limit is split.
 final class IssuerLog: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
 

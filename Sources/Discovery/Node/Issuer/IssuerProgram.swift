@@ -11,13 +11,13 @@ import Transport
 import Workloads
 
 enum IssuerProgram {
-    /// Serves the listening socket that the node has left as descriptor 3, until the node ends.
+    /// Serves the listening socket inherited from the node as descriptor 3, until the node exits.
     static func run() -> Int32 {
         guard Socket.value(.general(SO_ACCEPTCONN), of: IssuerProcess.listenerDescriptor) == 1 else {
             NodeProgram.printError("the issuer is started by mesh-node and cannot be run directly")
             return NodeProgram.failure
         }
-        // Where the kernel has no such call (before 5.9), the issuer keeps what it inherits.
+        // Close the other inherited descriptors. Kernels before 5.9 lack the system call, and the descriptors then stay open.
         try? NodePart.keepOnly(1)
         _ = mesh_set_parent_death_signal(SIGKILL)
         guard getppid() != 1 else { return 0 }
@@ -31,7 +31,7 @@ enum IssuerProgram {
             NodeProgram.say("not fully confined: cannot \(failure)")
         }
         let eventLoop = MultiThreadedEventLoopGroup(numberOfThreads: 1).next()
-        // A problem with the domain is reported to each client that asks, and checked again then.
+        // Start even if the domain is broken. The problem is checked again and reported for each client request.
         let source = DomainSource(paths: paths)
         let server = start(source, watch: watch, on: eventLoop)
         watch.run { event in
@@ -57,7 +57,7 @@ enum IssuerProgram {
     }
 }
 
-/// The domain, read once and again where its files have changed or its issuer must be renewed.
+/// Caches the issuer's trust domain, and reloads it if its files have changed or the issuer certificate needs renewal.
 struct DomainSource: Sendable {
     let paths: MeshPaths
     private var domain: IssuerDomain?
@@ -68,7 +68,7 @@ struct DomainSource: Sendable {
         _ = try? current(at: .current())
     }
 
-    /// Serves all users of the host, as a user of its own.
+    /// Whether the node serves all users of the host, running as a dedicated user.
     var isShared: Bool { RuntimeDirectory(paths: paths).isShared }
     var isSystem: Bool { RuntimeDirectory(paths: paths).isSystem }
     var isGuest: Bool { domain?.issuerCertificate.isGuest == true }

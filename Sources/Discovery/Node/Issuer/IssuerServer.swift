@@ -1,4 +1,4 @@
-// The issuer's socket: one frame a request, one frame an answer.
+// The server on the issuer's Unix socket. Each request and each response is one frame.
 
 import CLinuxShims
 import Glibc
@@ -24,7 +24,7 @@ final class IssuerServer: ServerConnectionDelegate {
     private var head: IssuedPolicyHead
     private var hosts: HostRegistrar
     private var socket: ServerSocket?
-    /// The living processes that have asked: one watch for each, however often it asks.
+    /// The running processes that have made requests. Each is watched once, however many requests it makes.
     private var processes: [ProcessWatch.Token: Asker] = [:]
     private var tokens: [Int32: ProcessWatch.Token] = [:]
     private var lastProcess: UInt64 = 0
@@ -57,14 +57,14 @@ final class IssuerServer: ServerConnectionDelegate {
         scheduleIdleExit()
     }
 
-    /// Every guest has its own issuer, which is needed twice an hour. To save memory, that issuer exits when idle, and
-    /// the node starts it again for the next connection.
+    /// Schedules the exit of a guest's idle issuer, to save memory. Every guest has its own issuer, which is needed only twice an
+    /// hour, and the node restarts it for the next connection.
     private func scheduleIdleExit() {
         idleTimer?.cancel()
         guard source.isGuest, let socket, socket.connectionCount == 0 else { return }
         let lastNumber: UInt64 = socket.lastNumber
         idleTimer = eventLoop.assumeIsolated().scheduleTask(in: .seconds(3)) { [self] in
-            // The next issuer must be able to restore which processes hold which names.
+            // Exit only if no client has connected since, and the next issuer can restore which processes hold which names.
             guard socket.lastNumber == lastNumber, file.isCurrent,
                 processes.values.allSatisfy({ $0.startTime > 0 })
             else { return }
@@ -79,9 +79,10 @@ final class IssuerServer: ServerConnectionDelegate {
         file.ended(asker.processID, startTime: asker.startTime) { allRights }
     }
 
-    /// Process exits are reported on another thread, perhaps after the next request of whoever waited for one.
+    /// Handles process exits that haven't been reported yet. They are reported from another thread, and so may arrive after a
+    /// request from a client that waited for the exit.
     ///
-    /// - Returns: Whether anybody has ended.
+    /// - Returns: whether any process had exited.
     private func noteEnds() -> Bool {
         let ended = processes.keys.filter { watch.hasEnded($0) }
         for token in ended { processEnded(token) }
@@ -142,12 +143,12 @@ final class IssuerServer: ServerConnectionDelegate {
         }
         var answer = ask()
         if case .refused = answer, noteEnds() { answer = ask() }
-        // Before the answer: a name that somebody has is known to the next issuer, whenever this one dies.
+        // Save the granted name before responding, so that the next issuer knows it even if this one crashes.
         if case .issued = answer { save(process) }
         return answer
     }
 
-    /// Keeps the head of the policy on the disk, before anybody asks for a certificate under it.
+    /// Reloads the policy and saves its head to disk, without waiting for the next certificate request.
     private func readPolicy() {
         let now = Now.current()
         do {
@@ -168,7 +169,7 @@ final class IssuerServer: ServerConnectionDelegate {
         return IssuerGrant.taken
     }
 
-    /// Once an hour, from 66 % of the issuer's life on: only an operator can have it renewed.
+    /// Logs a warning once an hour after 66 % of the issuer certificate's lifetime, because only an operator can get it renewed.
     private func warn(of issuer: Certificate, at now: Now) {
         let life = CertificateLifetime(of: issuer)
         guard life.isAlarming(at: now.wall), warned.map({ now.monotonic - $0 >= .seconds(3600) }) ?? true
@@ -181,11 +182,11 @@ final class IssuerServer: ServerConnectionDelegate {
                 + " how to renew it")
     }
 
-    /// The asking process, watched from now on.
+    /// Returns the process at the other end of `connection`, and starts watching for its exit if necessary.
     private func process(of connection: ServerConnection) throws(WatchProblem) -> IssuerPolicy.Process {
         let processID = connection.peer.processID
-        // A process that is watched and hasn't ended is the only one of its id. 0 is one that this
-        // process can't see, of which there may be several.
+        // A watched process that hasn't exited is uniquely identified by its PID. The exception is 0, which stands for any
+        // process that is invisible to this one.
         if processID != 0, let token = tokens[processID], let known = processes[token] {
             return known.process
         }
@@ -204,9 +205,9 @@ final class IssuerServer: ServerConnectionDelegate {
         return process
     }
 
-    // MARK: The next issuer
+    // MARK: Persistence across restarts
 
-    /// So that a name stays its holder's, and another user's right to it stays, when this process dies.
+    /// Saves a process's names and grants, so that they survive a restart of the issuer.
     private func save(_ process: IssuerPolicy.Process) {
         guard let asker = processes.values.first(where: { $0.process == process }),
             let rights = rights(of: asker)
@@ -226,8 +227,8 @@ final class IssuerServer: ServerConnectionDelegate {
     private func restore() {
         for rights in file.read() {
             let process = try? watch(mesh_pidfd_open(rights.processID), rights.processID)
-            // Looked at after pidfd_open: while the id is the saved process's, the pidfd is, too.
-            // Where it isn't, a process is watched that holds nothing.
+            // Check the start time after pidfd_open: if the PID still belongs to the saved process, so does the pidfd. Otherwise
+            // an unrelated process is watched, which gets no rights.
             guard let process, ProcessStart.ticks(of: rights.processID) == rights.startTime else {
                 continue
             }
@@ -238,11 +239,10 @@ final class IssuerServer: ServerConnectionDelegate {
 }
 
 private enum ProcessStart {
-    /// When the process started, in clock ticks since boot (field 22 of proc(5)'s stat); nil where there
-    /// is no such process.
+    /// Returns the process's start time in clock ticks since boot (field 22 of proc(5)'s stat), or nil if there is no such process.
     static func ticks(of processID: Int32) -> UInt64? {
         guard let bytes = FileBytes.read("/proc/\(processID)/stat") else { return nil }
-        // The second field, the name, may hold anything; the last parenthesis ends it.
+        // Parse from the last closing parenthesis, because the second field (the process name) may contain any character.
         guard let end = bytes.lastIndex(of: UInt8(ascii: ")")) else { return nil }
         let fields = bytes[(end + 1)...].split(separator: UInt8(ascii: " "))
         guard fields.count > 19 else { return nil }

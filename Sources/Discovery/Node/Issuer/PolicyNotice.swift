@@ -1,15 +1,15 @@
-// How the node tells its issuer that the policy on the disk has changed.
+// Notifies the issuer that the policy on disk has changed.
 //
-// The issuer looks at the file whenever it issues a certificate, which may be half an hour later. Until then
-// an older file could take its place, and nobody would know: so it is told at once.
+// Otherwise the issuer would read the file only when it next issues a certificate, up to half an hour later, and a rollback to an
+// older file in the meantime would go unnoticed.
 
 import NIOCore
 import Primitives
 import Transport
 
-/// On the node's event loop.
+/// Sends the issuer a notice that the policy file has changed. Must be used on the node's event loop.
 final class PolicyNotice {
-    /// The whole notice, and the answer to it. It says nothing but "look".
+    /// The frame that serves as both the notice and its acknowledgement. It carries no data.
     static let frame = CBOR.array([.unsigned(2)]).encoded()
 
     private let path: String
@@ -17,13 +17,15 @@ final class PolicyNotice {
     private var socket: FrameSocket?
     private var isDue = false
 
-    /// - Parameter path: `MeshPaths.issuerSocket`.
+    /// Creates a notifier for the issuer's Unix socket.
+    ///
+    /// - Parameter path: the socket's path, `MeshPaths.issuerSocket`.
     init(path: String, eventLoop: any EventLoop) {
         self.path = path
         self.eventLoop = eventLoop
     }
 
-    /// An issuer that is just being started again hears of it, too.
+    /// Sends the notice, and retries until it is acknowledged, so that an issuer that is restarting also receives it.
     func send() {
         isDue = true
         guard socket == nil else { return }

@@ -1,11 +1,11 @@
-// The log of rights on the disk (SavedRights has its format).
+// The on-disk log of the names and grants that processes hold. `SavedRights` defines its format.
 
 import Glibc
 import Identity
 import Primitives
 import SystemIO
 
-/// Written by one issuer at a time.
+/// An append-only log of the rights that the issuer has granted. Only one issuer writes it at a time.
 struct RightsFile {
     private let path: String
     private var descriptor: Int32 = -1
@@ -13,7 +13,7 @@ struct RightsFile {
     /// The rights that are in the log already, by process.
     private var known: [Int32: SavedRights] = [:]
 
-    /// From this size on, a log that is mostly history is rewritten.
+    /// The size in bytes at which the log is compacted by rewriting it.
     private static let compactionBytes = 1 << 20
 
     init(path: String) { self.path = path }
@@ -21,7 +21,7 @@ struct RightsFile {
     /// Whether the last write succeeded.
     var isCurrent: Bool { descriptor >= 0 }
 
-    /// The rights that the former issuer saved. If they can't be read, logs why and returns none.
+    /// Returns the rights that the previous issuer saved. If they can't be read, logs the error and returns none.
     func read() -> [SavedRights] {
         do {
             guard
@@ -36,7 +36,7 @@ struct RightsFile {
         }
     }
 
-    /// Begins a log that says just this.
+    /// Replaces the log with one that contains only `rights`.
     mutating func rewrite(_ rights: [SavedRights]) {
         if descriptor >= 0 { close(descriptor) }
         descriptor = -1
@@ -51,9 +51,9 @@ struct RightsFile {
         byteCount = bytes.count
     }
 
-    /// Adds what the log doesn't say yet of one process.
+    /// Appends those of a process's rights that aren't in the log yet.
     ///
-    /// - Parameter all: what every process holds now, for a log that must be rewritten.
+    /// - Parameter all: returns the current rights of all processes, in case the log must be rewritten.
     mutating func save(_ rights: SavedRights, all: () -> [SavedRights]) {
         let before = known[rights.processID].flatMap { $0.startTime == rights.startTime ? $0 : nil }
         var lines: [UInt8] = []
@@ -77,7 +77,7 @@ struct RightsFile {
     private mutating func append(_ lines: [UInt8], all: () -> [SavedRights]) {
         guard descriptor >= 0, byteCount < RightsFile.compactionBytes else { return rewrite(all()) }
         let count = lines.withUnsafeBytes { write(descriptor, $0.baseAddress, $0.count) }
-        // A line that is only half there would spoil the next one.
+        // Rewrite the log after a partial write, because an incomplete line would corrupt the next one.
         guard count == lines.count else { return rewrite(all()) }
         byteCount += count
     }

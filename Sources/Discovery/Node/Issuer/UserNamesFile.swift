@@ -1,4 +1,4 @@
-// /etc/mesh/users and the host's accounts, read again when they have changed.
+// Caches /etc/mesh/users and the host's user accounts, and rereads them when they change.
 
 import Glibc
 import Identity
@@ -9,7 +9,7 @@ struct UserNamesFile {
     private var stamps: [DomainFiles.Stamp] = []
     private var names = UserNames()
 
-    /// The rules as they are now. A file with a mistake is ignored as a whole, and the log says why.
+    /// Returns the current rules. A file with an error is ignored entirely, and the error is logged.
     mutating func current() -> UserNames {
         let found = [UserNames.path, UserNamesFile.accountsPath].map { DomainFiles.stamp($0) }
         guard found != stamps else { return names }
@@ -21,7 +21,8 @@ struct UserNamesFile {
         return names
     }
 
-    /// Accounts of a directory service aren't in it: the file names those by their number.
+    /// Parses /etc/passwd into user names by ID. Accounts from a directory service aren't listed there, so /etc/mesh/users must
+    /// refer to them by number.
     private static func accounts(in text: String) -> [UInt32: String] {
         var accounts: [UInt32: String] = [:]
         for line in text.lines {
@@ -32,7 +33,7 @@ struct UserNamesFile {
         return accounts
     }
 
-    /// Nil where there is none, or where others than root may write it.
+    /// Returns a file's text, or nil if it is missing, unreadable or too large, or if anyone but root can write it.
     private static func read(_ path: String) -> String? {
         let file = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK)
         guard file >= 0 else {

@@ -4,7 +4,7 @@ import SidecarProtocol
 import SystemIO
 import Workloads
 
-/// The issuer's answers about guest tokens. Admitting a guest writes nothing, so it also works on a full disk.
+/// Handles the issuer's requests about guest tokens. Admitting a guest writes nothing, so it also works if the disk is full.
 struct GuestRegistrar {
     let paths: MeshPaths
     let signer: HostSigner
@@ -28,7 +28,7 @@ struct GuestRegistrar {
         var register: GuestRegister = try GuestRegistrar.read(paths)
         register.cancel(where: revokes)
         try register.invite(proofHash, toRun: names, for: life, bundle: signer.domain.bundle.encoded, at: now)
-        // Names that don't fit into a certificate are refused now, and not at each guest's start.
+        // Sign a trial certificate, so that names that don't fit are refused now instead of at each guest's start.
         let longest = TrustRequest(
             host: String(repeating: "a", count: Limits.nameBytesMaximum),
             issuerKey: signer.domain.issuerKey.publicKey)
@@ -50,14 +50,14 @@ struct GuestRegistrar {
         guard let token = try GuestRegistrar.read(paths).tokens.first(where: { $0.id == id }),
             token.isActive(at: now)
         else { throw JoinRefusal.unknown }
-        // A root rotation ends the tokens of the former root.
+        // A root rotation invalidates the tokens of the previous root.
         guard signer.isRoot(of: try TrustBundle(canonical: token.bundle)) else {
             throw JoinRefusal.guestTokenEnded
         }
         return try signer.shared(token, verifier: verifier, addresses: addresses)
     }
 
-    /// Signs a guest's certificate by any manager's token. The node's own check of the request isn't trusted.
+    /// Signs a certificate for a guest with any manager's token. The request is verified again, because the node's check isn't trusted.
     func certify(
         _ request: GuestRequest, by token: SharedGuestToken, revokes: ([UInt8]) -> Bool, at now: WallTime
     )
@@ -70,7 +70,8 @@ struct GuestRegistrar {
             ofGuest: token.check(request, in: bundle.roster, isRevoked: revokes, at: now), token.terms)
     }
 
-    /// Admits a guest of `fbf1f80b`, which proves the secret itself. Returns nil if the proof isn't that of a guest token.
+    /// Admits a guest built from commit `fbf1f80b`, which authenticates with the token's secret itself. Returns nil if `proof`
+    /// doesn't belong to a guest token.
     func admit(_ request: TrustRequest, by proof: [UInt8], revokes: ([UInt8]) -> Bool) throws -> JoinAnswer? {
         var register: GuestRegister = try GuestRegistrar.read(paths)
         // The token may have been cancelled on another host, or after this disk's backup was made.

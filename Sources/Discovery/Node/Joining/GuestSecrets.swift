@@ -4,17 +4,17 @@ import SidecarProtocol
 import SystemIO
 import Workloads
 
-/// The secrets of this manager's guest tokens, for guests of `fbf1f80b`, which join with the secret itself.
+/// The secrets of this manager's guest tokens. Guests built from commit `fbf1f80b` need them, because they join with the secret itself.
 struct GuestSecrets {
     private let paths: MeshPaths
-    /// Keyed by the name that a first flight has for the secret.
+    /// The secrets, keyed by the opaque ID that identifies each in a first handshake message.
     private(set) var all: [TrustDomainID: InvitationSecret] = [:]
 
     init(_ paths: MeshPaths) { self.paths = paths }
 
     mutating func restore() throws(FileError) { use(try read()) }
 
-    /// Saves a new secret, and drops those whose tokens the issuer has forgotten.
+    /// Saves a new secret, and drops the secrets of tokens that the issuer no longer lists.
     mutating func add(_ secret: InvitationSecret) throws(FileError) {
         let known: Set<[UInt8]> = Set(try GuestRegistrar.read(paths).tokens.map(\.id))
         let secrets: [InvitationSecret] = (try read().filter { $0 != secret } + [secret]).filter {

@@ -22,7 +22,7 @@ final class GuestTokenService {
         let reply: (HostReply?) -> Void
     }
 
-    /// The secrets of the guests' join sessions, by the name that a first flight has for them.
+    /// The secrets of the guests' join sessions, keyed by the opaque ID that identifies each in a first handshake message.
     private(set) var sessionSecrets: [TrustDomainID: InvitationSecret] = [:]
     private unowned let node: Neighbours
     private let file: String
@@ -31,7 +31,7 @@ final class GuestTokenService {
     private var saveRetry: Scheduled<Void>?
     private var questions: [UInt64: Question] = [:]
     private var lastQuestion: UInt64 = 0
-    /// From this time on, the node has the domain's current policy, or has stopped waiting for it.
+    /// The time from which the node is assumed to have the domain's current policy, or stops waiting for it.
     private var caughtUpAt: MonotonicTime = .current() + .seconds(10)
 
     private static let questionsMaximum: Int = 1_024
@@ -43,7 +43,7 @@ final class GuestTokenService {
 
     // MARK: Tokens
 
-    /// Reads the saved tokens, and shares the tokens of this manager that `fbf1f80b` has created.
+    /// Loads the saved tokens, and shares any of this manager's tokens that a build of commit `fbf1f80b` created.
     func start(secrets: some Sequence<InvitationSecret>, endpoints: [Endpoint]) {
         guard let domain = node.delegate.bundle?.id, store?.domain != domain else { return }
         do {
@@ -55,7 +55,7 @@ final class GuestTokenService {
         if store?.domain != domain { store = GuestTokenStore(domain: domain) }
         updateSecrets()
         let shared: Set<[UInt8]> = Set(store?.records.map(\.terms.id) ?? [])
-        // That release didn't store a token's addresses, which are the manager's own by default.
+        // That build didn't store a token's addresses, so use the default: the manager's own endpoints.
         for secret in secrets where !shared.contains(secret.tokenID) {
             share(secret, addresses: endpoints.map { .endpoint($0) })
         }
@@ -157,7 +157,8 @@ final class GuestTokenService {
 
     // MARK: Guests
 
-    /// Delays an admission just after the node's start, because its disk may be older than a token's cancellation.
+    /// Runs `body` once the node has had time to fetch the current policy after startup, because its saved state may predate a
+    /// token's cancellation.
     func afterCatchingUp(_ body: @escaping () -> Void) {
         guard MonotonicTime.current() < caughtUpAt, node.delegate.hosts.contains(where: { !$0.isOwn }) else {
             return body()
@@ -165,7 +166,9 @@ final class GuestTokenService {
         node.eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(100)) { self.afterCatchingUp(body) }
     }
 
-    /// - Parameter reply: gets nil if the request is malformed.
+    /// Verifies a guest's join request and obtains its certificate from a manager.
+    ///
+    /// - Parameter reply: receives the response, or nil if the request is malformed.
     func admit(_ message: [UInt8], in session: InvitationSecret, then reply: @escaping (GuestAnswer?) -> Void)
     {
         afterCatchingUp { [self] in
@@ -181,7 +184,8 @@ final class GuestTokenService {
         }
     }
 
-    /// A removed manager may have signed a second record with the verifier of another manager's token.
+    /// Returns the token for a join session. A verified record is preferred, because a removed manager may have signed a second
+    /// record with the same public key.
     private func token(of session: InvitationSecret, _ bundle: TrustBundle) -> SharedGuestToken? {
         let found = store?.records.filter { InvitationSecret(sessionOf: $0.verifier) == session } ?? []
         return found.first { $0.isVerified(by: bundle) } ?? found.first

@@ -1,5 +1,5 @@
-// The issuer's answers about other hosts: whom this manager lets in, by its register on the disk, and whose
-// certificates it renews.
+// Handles the issuer's requests about other hosts: admits them according to this manager's register on disk, and renews their
+// certificates.
 
 import Glibc
 import Identity
@@ -27,9 +27,11 @@ struct HostRegistrar {
         certificatePath = paths.issuerCertificateFile
     }
 
+    /// Handles a request about hosts. Only the issuer's own user and root are served.
+    ///
     /// - Parameters:
-    ///   - userID: the asking process's, as the kernel says.
-    ///   - revokes: whether the policy in force revokes the key of this id.
+    ///   - userID: the user ID of the requesting process, as reported by the kernel.
+    ///   - revokes: returns whether the current policy revokes the key with this ID.
     mutating func answer(
         _ order: HostOrder, userID: UInt32, domain: () throws(FileError) -> IssuerDomain,
         revokes: ([UInt8]) -> Bool, at now: Now
@@ -69,7 +71,7 @@ struct HostRegistrar {
             return try operating(try DomainFiles.issuer(in: paths, at: now), revokes, isUrgent: true, at: now)
         case .end(let roots, let host, let keys): try managers.end(roots, of: host, keeping: keys, domain)
         case .renew(let request, let shown):
-            // Neighbours ask every host, since they don't know which one will answer.
+            // A host that isn't a manager ignores the request. Neighbors ask every host, because they don't know which one will answer.
             guard let signer = HostSigner(domain, at: now.wall) else { break }
             return try renew(
                 request, shown: shown.flatMap { try? Certificate(canonical: $0) }, signer, revokes, at: now)
@@ -122,7 +124,7 @@ struct HostRegistrar {
             {
                 return .admitted(answer)
             }
-            // Hosts that another manager has removed give their names back.
+            // Free the names of hosts that another manager has removed.
             for host in register.hosts where revokes(host.key.keyID) { _ = register.remove(host.name) }
             let own = domain.issuerCertificate.hostName ?? ""
             let roster = domain.bundle.roster
@@ -139,7 +141,7 @@ struct HostRegistrar {
             let grant = TrustGrant(
                 bundle: register.bundle(of: proof) ?? domain.bundle, discoveryKey: domain.discoveryKey,
                 issuer: try signer.certificate(host))
-            // Saved before the answer, so that the next issuer knows every host that has a certificate.
+            // Save the register before responding, so that the next issuer knows every host that has a certificate.
             try save(register, at: now)
             return .admitted(
                 .admitted(grant, by: own, manages: host.mayManage), isLast: register.isUsedUp(proof))
@@ -161,9 +163,9 @@ struct HostRegistrar {
         return .done
     }
 
-    /// The names of all hosts that the node has seen, whichever manager let them in.
+    /// Returns the names of all hosts that the node has seen, whichever manager admitted them.
     ///
-    /// - Parameter isLeftOut: by the key id of a host's issuer.
+    /// - Parameter isLeftOut: returns whether to omit the host whose issuer has this key ID.
     private func knownNames(_ domain: IssuerDomain, besides isLeftOut: ([UInt8]) -> Bool) -> [String] {
         guard
             let bytes = try? FileBytes.readPrivate(paths.knownHostsFile, limit: Limits.hostsFileBytesMaximum),
@@ -204,17 +206,19 @@ struct HostRegistrar {
             ? .certificate(try signer.certificate(request).encoded) : .done
     }
 
-    /// A host that was removed elsewhere is still in this register.
+    /// Throws if any of the keys is revoked. The register can't be relied on, because it still lists hosts that another manager
+    /// has removed.
     private static func refuse(_ keys: [SigningPublicKey], _ revokes: ([UInt8]) -> Bool) throws(JoinRefusal) {
         guard !keys.contains(where: { revokes($0.keyID) }) else { throw .removed }
     }
 
     // MARK: This host's own keys
 
-    /// The first host certifies its own keys at once, as soon as there are other hosts to operate. Another manager asks first,
-    /// since hosts of earlier releases don't know its root.
+    /// Obtains this host's operator and policy key certificates, or returns a request for another manager. The domain's first
+    /// host signs its own as soon as there are other hosts. Other managers request them first, because hosts of earlier releases
+    /// don't know their roots.
     ///
-    /// - Parameter isUrgent: a manager doesn't wait for another one.
+    /// - Parameter isUrgent: whether a manager signs immediately instead of waiting for another one.
     private mutating func operating(
         _ domain: IssuerDomain, _ revokes: ([UInt8]) -> Bool, isUrgent: Bool, at now: Now
     ) throws -> HostReply {
@@ -235,8 +239,8 @@ struct HostRegistrar {
         return .done
     }
 
-    /// Renewal begins at half of the certificate's life. A manager that gets no answer renews its own
-    /// (`IssuerDomain.needsRenewal`).
+    /// Returns a renewal request for the issuer certificate once half of its lifetime has passed. A manager that gets no response
+    /// renews its own (`IssuerDomain.needsRenewal`).
     private func renewal(of domain: IssuerDomain, at now: WallTime) -> HostReply {
         let certificate = domain.issuerCertificate
         guard domain.rootKey == nil, !certificate.isGuest,
@@ -246,7 +250,7 @@ struct HostRegistrar {
         return .request(request.signed(by: domain.issuerKey))
     }
 
-    /// A root of the local bundle must have signed the certificate, whoever brought it.
+    /// Installs a renewed issuer certificate. It must be signed by an active root of the local trust bundle, whoever delivered it.
     private func take(_ next: Certificate, _ domain: IssuerDomain) throws(FileError) {
         let current = domain.issuerCertificate
         guard next.kind == .issuer, next.signingKey == domain.issuerKey.publicKey,
@@ -256,7 +260,7 @@ struct HostRegistrar {
             throw FileError(
                 certificatePath, "the offered certificate is for another host", fix: "nothing has changed")
         }
-        // Several managers may answer one request, and the first answer is enough.
+        // Ignore a certificate that isn't clearly newer, because several managers may answer the same request.
         let isNewer: Bool =
             next.notAfter > current.notAfter && next.notBefore > current.notBefore + .seconds(1)
         guard isNewer || domain.bundle.roster.forgetsSoon(current.issuerKeyID) else { return }
@@ -276,14 +280,15 @@ struct HostRegistrar {
             let bytes = try FileBytes.readPrivate(invitationsPath, limit: Limits.hostsFileBytesMaximum)
             if let bytes { try register.take(invitations: bytes, in: Now.boot, at: now) }
         } catch {
-            // Join tokens can be made again; the hosts that have joined matter more.
+            // Continue without the invitations, because join tokens can be recreated and the joined hosts matter more.
             NodeProgram.say(
                 "cannot read \(invitationsPath), so its join tokens are no longer valid: \(error)")
         }
         return register
     }
 
-    /// A used join token is saved first, so that it isn't valid again should the power fail between the two writes.
+    /// Saves the register. The invitations are written first, so that a power failure between the two writes can't make a used
+    /// join token valid again.
     private func save(_ register: HostRegister, at now: Now) throws(FileError) {
         try save(invitationsOf: register, at: now)
         try FileBytes.replace(path, with: register.encoded())

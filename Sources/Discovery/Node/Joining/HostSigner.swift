@@ -1,5 +1,5 @@
-// Signs hosts' certificates with a manager's root. It renews a host that another manager let in by the certificate which that
-// host shows, with the same name and the same rights, so that no register is lost with a manager.
+// Signs hosts' certificates with a manager's root key. A host that another manager admitted is renewed from the certificate that
+// it presents, with the same name and rights, so losing a manager's register does no harm.
 
 import Identity
 import Primitives
@@ -10,7 +10,7 @@ struct HostSigner {
     private let root: SigningKeyPair
     private let now: WallTime
 
-    /// Nil where this host is no manager.
+    /// Creates a signer, or returns nil if this host isn't a manager.
     init?(_ domain: IssuerDomain, at now: WallTime) {
         guard let root = domain.activeRoot else { return nil }
         self.domain = domain
@@ -18,7 +18,7 @@ struct HostSigner {
         self.now = now
     }
 
-    /// The certificate, where it is that of this issuer and the domain trusts it now.
+    /// Returns `shown` if it is the certificate of this host issuer key and the domain currently trusts it, and otherwise nil.
     func trusted(_ shown: Certificate?, of issuer: SigningPublicKey) -> Certificate? {
         guard let shown, shown.kind == .issuer, !shown.isGuest, shown.signingKey == issuer,
             now < shown.notAfter + Limits.peerClockSkew,
@@ -27,7 +27,8 @@ struct HostSigner {
         return shown
     }
 
-    /// A host that came by an invitation. One that was signed by hand is renewed by hand, unless its root is gone.
+    /// Returns a register entry built from the certificate of a host that joined by invitation. A manually signed host must be
+    /// renewed manually and yields nil, unless its root was removed.
     func host(showing shown: Certificate?) -> HostRegister.Host? {
         guard let shown, let name = shown.hostName,
             shown.names.contains(.meshOwn) || domain.bundle.roster.isRemoved(shown.issuerKeyID)
@@ -35,7 +36,8 @@ struct HostSigner {
         return HostRegister.Host(name: name, key: shown.signingKey, names: shown.names, joined: now)
     }
 
-    /// Whether the asking host is a manager, or has had such a certificate for all names.
+    /// Returns whether the requesting host may have an operator or policy key: it is a manager, or has had such a certificate for
+    /// all names before.
     func mayOperate(_ request: PolicyKeyRequest) -> Bool {
         guard let host = request.host?.keyID, request.kind == .policy || request.kind == .placement else {
             return false
@@ -48,7 +50,8 @@ struct HostSigner {
             && domain.bundle.root(of: former) != nil
     }
 
-    /// The root that has signed a certificate gets some time to renew it, and so does the first host's.
+    /// Returns whether this manager should renew `former` now. The root that signed it and the first host's root get some time to
+    /// do so first.
     func isTurn(after former: Certificate?) -> Bool {
         guard let former, domain.rootKey == nil, domain.bundle.root(of: former) != nil else { return true }
         let roster: ManagerRoster = domain.bundle.roster

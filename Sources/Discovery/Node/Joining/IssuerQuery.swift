@@ -1,11 +1,11 @@
-// A request about hosts from the node to its issuer, and the answer.
+// Sends the issuer a request about hosts on behalf of the node, and receives the response.
 
 import NIOCore
 import Primitives
 import SidecarProtocol
 import Transport
 
-/// On one event loop.
+/// A single request from the node to its issuer. Must be used on one event loop.
 final class IssuerQuery {
     private let order: HostOrder
     private let eventLoop: any EventLoop
@@ -13,7 +13,9 @@ final class IssuerQuery {
     private var timer: Scheduled<Void>?
     private var completion: ((HostReply?) -> Void)?
 
-    /// - Parameter completion: called once, unless `cancel` is; nil where no answer has come in time.
+    /// Creates a request, which `ask` sends.
+    ///
+    /// - Parameter completion: called once with the response, or with nil on timeout. Not called after `cancel`.
     init(
         _ order: HostOrder, to path: String, on eventLoop: any EventLoop,
         completion: @escaping (HostReply?) -> Void
@@ -21,7 +23,7 @@ final class IssuerQuery {
         self.order = order
         self.eventLoop = eventLoop
         self.completion = completion
-        // An issuer that is just being started again is asked again.
+        // Resend the request on every connection, so that it reaches an issuer that is restarting.
         socket = FrameSocket(path: path, eventLoop: eventLoop, delayMaximum: .milliseconds(100)) {
             [unowned self] event in
             switch event {

@@ -9,11 +9,11 @@ import Transport
 final class JoinConnection: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
-    /// Takes the answer and the message that carries it, or nil if the request is malformed.
+    /// A callback that receives the response and its encoded message, or nil if the request is malformed.
     typealias Reply = ((answer: JoinAnswer, message: [UInt8])?) -> Void
 
     private let logger: Logger
-    /// Nil once the request has arrived.
+    /// The handler for the connection's single request. Nil once the request has arrived.
     private var respond: (([UInt8], @escaping Reply) -> Void)?
     private var session: JoinSession
     private var timer: Scheduled<Void>?
@@ -76,6 +76,6 @@ final class JoinConnection: ChannelInboundHandler {
 }
 
 extension Limits {
-    /// From a joining host's connection to its end.
+    /// The maximum lifetime of a joining host's connection.
     static let joinDuration = MonotonicTime.Duration.seconds(20)
 }

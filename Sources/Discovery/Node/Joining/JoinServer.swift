@@ -1,11 +1,11 @@
-// Hosts that come by an invitation: the node talks to them, and its issuer decides.
+// Serves hosts that join with an invitation. The node talks to them, and its issuer decides.
 //
 // Theory of operation
 //
-//   `mesh invite` tells this process the invitation's secret, and the issuer its proof and what it is for. A joining host that knows the
-//   secret gets a session, hands in its request, and gets the issuer's answer. A secret is on the disk while somebody may still
-//   come by it, so that the join token is good for its time whatever becomes of this process. After that it stays in memory for
-//   an hour: a late joining host is told so.
+//   `mesh invite` gives this process the invitation's secret, and gives the issuer its proof and its terms. A joining
+//   host that knows the secret establishes a session, sends its request, and receives the issuer's response. The secret
+//   is stored on disk while it can still be used, so that the join token survives a restart of this process. It then
+//   stays in memory for an hour, so that a late host can be told why it is refused.
 
 import Glibc
 import Identity
@@ -18,7 +18,7 @@ import SystemIO
 import Transport
 import Workloads
 
-/// On one event loop.
+/// Accepts the connections of joining hosts and guests. Must be used on one event loop.
 final class JoinServer {
     private struct Invitation {
         let secret: InvitationSecret
@@ -47,9 +47,9 @@ final class JoinServer {
         }
     }
 
-    /// Returns once it is on the disk.
+    /// Starts accepting joins with `secret`. Returns after the secret has been saved to disk.
     ///
-    /// - Parameter duration: nil for a guest token, whose lifetime only the issuer checks.
+    /// - Parameter duration: the invitation's lifetime, or nil for a guest token, whose lifetime only the issuer checks.
     func expect(_ secret: InvitationSecret, for duration: MonotonicTime.Duration?, at now: Now)
         throws(FileError)
     {
@@ -63,13 +63,13 @@ final class JoinServer {
         logger.info("accepting a join token for \(duration.milliseconds / 1000) s")
     }
 
-    /// No other host may join with this secret.
+    /// Marks an invitation as fully used, and removes its secret from the disk.
     private func useUp(_ secret: InvitationSecret) {
         invitations[secret.place]?.isUsedUp = true
         tidy()
     }
 
-    // MARK: The disk
+    // MARK: Persistence
 
     private func restore(at now: Now) {
         do {
@@ -109,7 +109,7 @@ final class JoinServer {
         for (place, entry) in invitations { keys.add([entry.secret.tagKey], for: .invitation, of: place) }
     }
 
-    /// A connection whose first flight names an invitation or a guest token, and has its tag.
+    /// Serves a connection whose first handshake message identifies an invitation or guest token and has a valid tag.
     func take(_ socket: Int32, _ flight: FirstFlight, guests: GuestTokenService) {
         let place: TrustDomainID = flight.preamble.domain
         let connection: JoinConnection

@@ -1,13 +1,13 @@
-// The issuer's part in a domain of several managers: this host's own root, and the statements in the trust bundle.
+// The issuer's role in a domain with several managers: this host's own root key, and the manager statements in the trust bundle.
 //
 // Theory of operation
 //
-//   trust/root.key      the first host's root
-//   trust/manager.key   the root of any other host that may run everything; it has no right until a statement admits it
+//   trust/root.key      the first host's root key
+//   trust/manager.key   the root key of any other host that may run all workloads; powerless until a statement admits it
 //
 //   Such a host offers its root to its neighbours until it is a manager. A manager admits the root if the host's
-//   invitation said so, or once a person promotes the host. Otherwise it names the host as a standby while there is room.
-//   Only the issuer writes statements into the bundle, and it checks each one, whoever has brought it.
+//   invitation said so, or when an operator promotes the host. Otherwise it names the host as a standby, up to a limit.
+//   Only the issuer writes statements into the bundle, and it verifies each one regardless of its source.
 
 import Glibc
 import Identity
@@ -25,16 +25,17 @@ struct ManagerRegistrar {
     }
 
     private let paths: MeshPaths
-    /// By the hosts' names.
+    /// The roots that other hosts have offered, keyed by host name.
     private(set) var offers: [String: Offer] = [:]
-    /// Codes of takeovers that a person has confirmed here.
+    /// The codes of the takeovers that an operator has confirmed on this host.
     private var confirmed: Set<String> = []
 
     init(paths: MeshPaths) { self.paths = paths }
 
     // MARK: This host's root
 
-    /// A request that carries this host's root. Nil on a manager, and where the domain's root is kept offline.
+    /// Returns a signed request that offers this host's root to the managers. Returns nil if this host is already a manager or
+    /// may not run all workloads, or if the domain's root is offline.
     func offer(of domain: IssuerDomain) throws -> [UInt8]? {
         guard domain.activeRoot == nil, domain.bundle.isLocal,
             domain.issuerCertificate.names.contains(.everything)
@@ -46,13 +47,14 @@ struct ManagerRegistrar {
         ).signed(by: key, on: domain.issuerKey)
     }
 
-    /// After a rotation the first host's root is another one, which no statement names yet.
+    /// Adds a statement that identifies this host's root if none does, as happens to the first host after a root rotation.
     func nameOwnRoot(_ domain: IssuerDomain) throws {
         guard !domain.bundle.roster.statements.isEmpty, let own = try ownAdmission(domain) else { return }
         try write([own], isOwn: true)
     }
 
-    /// The first host says which root is its own, so that another manager can remove it. Nil where that is said.
+    /// Returns a statement in which the first host identifies its own root, so that another manager can remove it. Returns nil if
+    /// one already exists.
     private func ownAdmission(_ domain: IssuerDomain) throws -> ManagerStatement? {
         guard let key = domain.activeRoot,
             !domain.bundle.roster.managers.contains(where: { $0.root.signingKey == key.publicKey }),
@@ -82,6 +84,9 @@ struct ManagerRegistrar {
 
     // MARK: Other hosts' roots
 
+    /// Handles another host's offered root: admits it as a manager if it was invited as one, or else names it as a standby if
+    /// there is room.
+    ///
     /// - Parameter isInvited: whether the host's invitation made it a manager.
     mutating func consider(_ offer: Offer, isInvited: Bool, _ domain: IssuerDomain) throws {
         let roster = domain.bundle.roster
@@ -105,9 +110,9 @@ struct ManagerRegistrar {
         try write([try ownAdmission(domain), statement].compactMap { $0 }, isOwn: true)
     }
 
-    /// Ends roots, and keeps the statements that they have signed so far.
+    /// Signs the removal of these roots. The statements that they have signed so far stay valid.
     ///
-    /// - Parameter keys: ids of the keys that these roots go on certifying.
+    /// - Parameter keys: the IDs of the keys whose certificates from these roots also stay valid.
     func end(_ roots: [[UInt8]], of name: String, keeping keys: [[UInt8]], _ domain: IssuerDomain) throws {
         guard let key = domain.activeRoot else { throw JoinRefusal.noManager }
         let roster = domain.bundle.roster
@@ -117,7 +122,7 @@ struct ManagerRegistrar {
                 !roster.isRemoved(id)
             else { return nil }
             let signed = roster.statements.filter { $0.signer == id }.map(\.id)
-            // A standby's root has certified nothing.
+            // Nothing needs to be kept for a standby, because its root has certified nothing.
             let kept = roster.isActive(id) ? Set(keys + signed) : []
             guard kept.count <= Limits.managerKeptMaximum else { throw JoinRefusal.rosterFull }
             return try ManagerStatement(
@@ -129,9 +134,9 @@ struct ManagerRegistrar {
 
     mutating func confirm(_ code: String) { confirmed.insert(code) }
 
-    /// Takes what a neighbour has offered.
+    /// Verifies the manager statements that a neighbour has sent, and adds the valid ones to the trust bundle.
     ///
-    /// - Parameter takeovers: ids of those that the node accepts, since it hears no manager.
+    /// - Parameter takeovers: the IDs of the takeovers that the node accepts because no manager is reachable.
     func learn(_ offered: [[UInt8]], takeovers: [[UInt8]]) throws {
         try write(offered.compactMap { try? ManagerStatement(canonical: $0) }) { statement, roster in
             confirmed.contains(statement.code)
@@ -147,7 +152,9 @@ struct ManagerRegistrar {
             kind, root: root, host: issuer.hostName ?? "", hostKeyID: issuer.signingKey.keyID, signedBy: key)
     }
 
-    /// - Parameter isOwn: they were signed here, and it is an error if one can't be taken.
+    /// Adds statements to the trust bundle on disk.
+    ///
+    /// - Parameter isOwn: whether this host signed them, in which case it is an error if any can't be added.
     private func write(
         _ statements: [ManagerStatement], isOwn: Bool = false,
         accepts: (ManagerStatement, ManagerRoster) -> Bool = { _, _ in true }
@@ -159,7 +166,7 @@ struct ManagerRegistrar {
         let held = Set(next.roster.statements.map(\.id))
         guard !isOwn || statements.allSatisfy({ held.contains($0.id) }) else { throw JoinRefusal.rosterFull }
         guard next != bundle else { return }
-        // Launches of all users read the bundle of a shared node's domain.
+        // For a shared node, all users' launchers must be able to read the trust bundle.
         let mode: mode_t = RuntimeDirectory(paths: paths).isShared ? 0o644 : 0o600
         try FileBytes.replace(paths.trustBundleFile, with: next.encoded, mode: mode)
         let names = next.roster.managers.map(\.host).joined(separator: ", ")

@@ -1,15 +1,15 @@
-// The keys by which this host may operate the domain, where it joined by an invitation that allows it.
+// The keys with which this host may operate the domain, if it joined with an invitation that allows that.
 //
 // Theory of operation
 //
-//   policy/placement.key, .cert   an operator's key: it signs what other hosts are to run
-//   policy/policy.key, .cert      the policy key: it signs locks, revocations and rules
-//   policy/….next                 a key whose certificate was asked for, and hasn't come
+//   policy/placement.key, .cert   the operator key, which signs what other hosts must run
+//   policy/policy.key, .cert      the policy key, which signs locks, revocations and rules
+//   policy/….next                 a key whose certificate was requested and hasn't arrived yet
 //
-//   The issuer makes the keys, which never leave the host, and says so by its own signature. Its node carries the request
-//   to its neighbours; a manager signs it. The first host
-//   signs its own once others have joined. Certificates are asked for again from half of
-//   their lives on. Keys that an operator made here by hand are left alone while their certificates hold.
+//   The issuer generates the keys, which never leave the host, and attests to that with its own signature. Its node
+//   forwards the request to its neighbours, and a manager signs it. The first host signs its own once other hosts have
+//   joined. Certificates are requested again after half of their lifetime. Keys that an operator created manually are
+//   left alone while their certificates are valid.
 
 import Glibc
 import Identity
@@ -40,7 +40,7 @@ struct OperatingKeys {
         ]
     }
 
-    /// A signed request for a certificate that is missing, or past half of its life; nil where none is.
+    /// Returns a signed request for a certificate that is missing or past half of its lifetime, or nil if none is needed.
     func request(
         for domain: IssuerDomain, revokes: ([UInt8]) -> Bool, at now: WallTime
     ) throws(FileError) -> [UInt8]? {
@@ -69,7 +69,7 @@ struct OperatingKeys {
         return nil
     }
 
-    /// The certificate must be for a local key, and signed by a root of the bundle, whoever brought it.
+    /// Installs a certificate. It must be for a local key and signed by an active root of the trust bundle, whoever delivered it.
     func take(_ next: Certificate, _ domain: IssuerDomain) throws(FileError) {
         guard let location = locations.first(where: { $0.kind == next.kind }) else { return }
         let isNew = try OperatingKeys.key(location.key)?.publicKey != next.signingKey
@@ -88,9 +88,10 @@ struct OperatingKeys {
         try FileBytes.replace(location.certificate, with: next.encoded)
     }
 
-    /// The ids of the keys that are certified now: an operator's first, then the policy's. Copies of another host's aren't here.
+    /// Returns the IDs of the currently certified keys: the operator key, then the policy key. Keys copied from another host are
+    /// omitted.
     ///
-    /// - Parameter issuer: the key id of this host's.
+    /// - Parameter issuer: the key ID of this host's issuer.
     func keyIDs(on issuer: [UInt8]?, at now: WallTime) -> [[UInt8]] {
         locations.compactMap { location in
             guard let certificate = try? self.certificate(location), now < certificate.notAfter,

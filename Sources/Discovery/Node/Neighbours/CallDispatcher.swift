@@ -1,14 +1,14 @@
-// A host needs only one port: connections to sidecars come to the node's port, too, and are handed over.
+// Passes connections that arrive at the node's port to the sidecars that they are meant for, so that a host needs only one port.
 //
 // Theory of operation
 //
 //   sidecar ──connects──▶ calls.sock          peer ──first flight──▶ the node's port
-//      ▲                                                │ whose topic, whose tag?
+//      ▲                                                │ match topic and tag
 //      └──────────────── the socket itself (SCM_RIGHTS) ┘
 //
-//   The node reads nothing of what the two say. A sidecar gets calls for the static keys that it has announced, and
-//   for no other's: its process is the one that registered them, as the kernel says. A replaced key answers until
-//   its certificate has ended.
+//   The node doesn't read the session's traffic. A sidecar receives only connections for the static keys that it has
+//   announced, because the kernel identifies the process that registered them. A replaced key keeps receiving
+//   connections until its certificate expires.
 
 import Glibc
 import Identity
@@ -18,7 +18,7 @@ import SidecarProtocol
 import SystemIO
 import Transport
 
-/// On one event loop.
+/// Hands inbound connections to this host's sidecars. Must be used on one event loop.
 final class CallDispatcher: ServerConnectionDelegate {
     private struct Key: Sendable {
         let topic: TopicID
@@ -32,21 +32,23 @@ final class CallDispatcher: ServerConnectionDelegate {
         var connection: ServerConnection?
     }
 
-    /// By the process's number.
+    /// The sidecars on this host, keyed by process ID.
     private var callees: [Int32: Callee] = [:]
-    /// Processes that have asked a callee to connect to them.
+    /// The processes that are waiting for a callback connection, keyed by the request's number.
     private var awaiting: [CallNumber: (process: Int32, until: MonotonicTime)] = [:]
     private let eventLoop: any EventLoop
     private let changed: () -> Void
     private var socket: ServerSocket?
 
-    /// - Parameter changed: called when the set of valid first flights changes.
+    /// Creates a dispatcher.
+    ///
+    /// - Parameter changed: called when the set of keys for valid first handshake messages changes.
     init(on eventLoop: any EventLoop, changed: @escaping () -> Void) {
         self.eventLoop = eventLoop
         self.changed = changed
     }
 
-    /// Lets sidecars come, once.
+    /// Opens the Unix socket to which sidecars connect, unless it is already open.
     func open(_ directory: RuntimeDirectory) throws(FileError) {
         guard socket == nil else { return }
         let listener = try directory.listen(at: directory.paths.callsSocket)
@@ -56,9 +58,9 @@ final class CallDispatcher: ServerConnectionDelegate {
         _ = socket.serve(listener)
     }
 
-    /// A process has announced that it answers on a topic, by this key.
+    /// Registers that a process has announced the static key `key` on a topic.
     ///
-    /// - Returns: what a relay has to know of it; nil where that is known.
+    /// - Returns: the data that a relay needs to recognize its connections, or nil if the key was already registered.
     @discardableResult
     func answers(
         _ process: Int32, _ topic: TopicID, _ key: X25519PublicKey, of instance: InstanceID
@@ -75,14 +77,14 @@ final class CallDispatcher: ServerConnectionDelegate {
         return RelayedCallee(topic: topic, tagKey: tagKey, instance: instance)
     }
 
-    /// All callees on this host, for a relay.
+    /// The data that a relay needs to recognize connections to each sidecar on this host.
     var relayed: [RelayedCallee] {
         callees.values.flatMap(\.keys).map {
             RelayedCallee(topic: $0.topic, tagKey: $0.tagKey, instance: $0.instance)
         }
     }
 
-    /// A process waits for a connection with this number.
+    /// Records that a process is waiting for the callback connection with this number.
     func awaits(_ process: Int32, _ number: CallNumber) {
         let now = MonotonicTime.current()
         awaiting = awaiting.filter { now < $0.value.until }
@@ -100,9 +102,9 @@ final class CallDispatcher: ServerConnectionDelegate {
         }
     }
 
-    /// Hands a connection over. Its first flight is still unread.
+    /// Passes a connection to the sidecar that it is for, with its first handshake message still unread.
     ///
-    /// - Returns: false where it is for nobody here.
+    /// - Returns: false if no sidecar on this host matches.
     func pass(_ socket: Int32, _ flight: FirstFlight) -> Bool {
         let callee = callees.values.first { callee in
             callee.connection != nil
@@ -115,7 +117,7 @@ final class CallDispatcher: ServerConnectionDelegate {
         return true
     }
 
-    /// Hands over a connection that was asked for.
+    /// Passes a callback connection to the sidecar that requested it, or aborts it if there is none.
     func pass(_ socket: Int32, _ number: CallNumber) {
         let connection = awaiting.removeValue(forKey: number).flatMap { callees[$0.process]?.connection }
         guard let connection, connection.pass(socket) else { return Socket.abort(socket) }
@@ -142,7 +144,7 @@ final class CallDispatcher: ServerConnectionDelegate {
 }
 
 extension ServerConnection {
-    /// - Returns: false where the peer has gone, or doesn't take what it has.
+    /// Sends a descriptor to the connected sidecar. Returns false if the sidecar has disconnected or isn't reading.
     fileprivate func pass(_ descriptor: Int32) -> Bool {
         withSocket { Socket.give(descriptor, over: $0) } ?? false
     }

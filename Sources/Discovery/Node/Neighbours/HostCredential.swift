@@ -1,4 +1,4 @@
-// The node's own certificate: its host's, from this host's issuer, renewed at half its life.
+// The node's own host certificate, which this host's issuer signs and which is renewed at half of its lifetime.
 
 import Glibc
 import Identity
@@ -9,7 +9,7 @@ import SystemIO
 import Transport
 import Workloads
 
-/// On one event loop.
+/// Obtains and renews the node's host certificate. Must be used on one event loop.
 final class HostCredential {
     private static let lookInterval = MonotonicTime.Duration.seconds(3)
 
@@ -24,7 +24,9 @@ final class HostCredential {
     private var lastProblem = ""
     private var timer: Scheduled<Void>?
 
-    /// - Parameter arrived: called with each new one.
+    /// Creates the object without requesting a certificate yet.
+    ///
+    /// - Parameter arrived: called with each new credential.
     init(
         _ paths: MeshPaths, logger: Logger, on eventLoop: any EventLoop,
         arrived: @escaping (Credential) -> Void
@@ -37,7 +39,7 @@ final class HostCredential {
         instance = InstanceID(HostCredential.random(16))!
     }
 
-    /// Asks, and goes on asking. The issuer may just be making the domain.
+    /// Requests a certificate, and retries until that succeeds, because the issuer may still be creating the domain.
     func renew() {
         guard let host = hostName() else { return retry("the issuer has no certificate yet") }
         let staticKey = X25519KeyPair(secret: .random())
@@ -68,7 +70,7 @@ final class HostCredential {
         arrived(credential)
     }
 
-    /// No timer follows a step of the wall clock, or a sleep, so the clock is read again and again.
+    /// Polls the wall clock until renewal is due, because timers don't follow clock jumps or a system suspend.
     private func watch(_ life: CertificateLifetime) {
         let left: MonotonicTime.Duration = Now.current().wall.duration(until: life.half)
         later(min(max(left, life.retry), HostCredential.lookInterval)) {
@@ -90,7 +92,7 @@ final class HostCredential {
             in: .nanoseconds(Int64(clamping: duration.nanoseconds)), task)
     }
 
-    /// The host name that this host's issuer may name.
+    /// Returns the host name in the certificate of this host's issuer, or nil if there is none yet.
     private func hostName() -> String? {
         let bytes = try? FileBytes.readPrivate(
             paths.issuerCertificateFile, limit: Limits.certificateBytesMaximum)
@@ -102,7 +104,7 @@ final class HostCredential {
 
     static func ephemeral() -> X25519KeyPair { X25519KeyPair(secret: .random()) }
 
-    /// Bytes of the kernel's randomness.
+    /// Returns `count` bytes from the system's random number generator.
     static func random(_ count: Int) -> [UInt8] {
         var generator = SystemRandomNumberGenerator()
         return (0..<count).map { _ in UInt8.random(in: .min ... .max, using: &generator) }

@@ -1,4 +1,4 @@
-// Where other hosts reach this one, as its addresses come and go, and the announcement that says so.
+// Tracks the endpoints at which other hosts can reach this one as its addresses change, and announces them.
 
 import Identity
 import NIOCore
@@ -8,9 +8,9 @@ import SidecarProtocol
 import SystemIO
 import Transport
 
-/// On one event loop.
+/// Publishes this host's announcement. Must be used on one event loop.
 final class HostPresence {
-    /// The best first; empty where nobody can.
+    /// The endpoints at which other hosts can reach this one, in order of preference. Empty if there are none.
     private(set) var endpoints: [Endpoint] = []
     private let eventLoop: any EventLoop
     private let tell: (TopicTable.Input) -> Void
@@ -23,17 +23,19 @@ final class HostPresence {
     private var sequence: UInt64 = 0
     private var announced: MonotonicTime?
     private var timer: Scheduled<Void>?
-    /// The topics that this host's sidecars listen to.
+    /// The topics to which this host's sidecars subscribe.
     private var topics = HostTopics()
-    /// Hosts that it misses, as `KnownHost.missedKey` has them.
+    /// The packed IDs of the latest announcements of the hosts that this host reports as missing. See `KnownHost.missedKey`.
     private var missed: [UInt8] = []
     private var topicWords = TokenBucket(burst: Limits.topicWordsBurst, perSecond: Limits.topicWordsPerSecond)
     private var topicTimer: Scheduled<Void>?
 
+    /// Creates the object. Nothing is announced until it has a credential.
+    ///
     /// - Parameters:
-    ///   - announceOnLAN: hosts nearby are to hear of the last announcement, too.
-    ///   - looked: called after each look at the host's addresses.
-    ///   - operatingKeyIDs: as `OperatingKeys` has them now.
+    ///   - announceOnLAN: multicasts the latest announcement on the local network.
+    ///   - looked: called after each check of the host's addresses.
+    ///   - operatingKeyIDs: returns the current key IDs from `OperatingKeys`.
     init(
         on eventLoop: any EventLoop, tell: @escaping (TopicTable.Input) -> Void,
         announceOnLAN: @escaping () -> Void, looked: @escaping () -> Void,
@@ -52,9 +54,11 @@ final class HostPresence {
         announceIfDue()
     }
 
+    /// Checks the host's addresses now and periodically, and announces any change.
+    ///
     /// - Parameters:
-    ///   - listening: as the node's sockets are bound.
-    ///   - advertised: instead of the host's own addresses; empty: those.
+    ///   - listening: returns the endpoints to which the node's sockets are bound.
+    ///   - advertised: the endpoints to announce instead of the host's own addresses, unless empty.
     func look(_ listening: @escaping () -> [Endpoint], _ advertised: [Endpoint]) {
         timer?.cancel()
         let found = listening()
@@ -74,7 +78,8 @@ final class HostPresence {
         ) { self.look(listening, advertised) }
     }
 
-    /// A manager that removes another one keeps the keys that hosts have announced.
+    /// Announces the host again if its operator or policy keys have changed. When a manager is removed, the keys that hosts have
+    /// announced stay valid.
     func lookAtKeys() {
         let keyIDs = operatingKeyIDs()
         if keyIDs != self.keyIDs {
@@ -90,13 +95,13 @@ final class HostPresence {
             return
         }
         announced = now
-        // By now all hosts have heard of the missed ones.
+        // Clear the missing hosts, because all hosts have received that report by now.
         missed = []
         announce()
         if !endpoints.isEmpty { announceOnLAN() }
     }
 
-    /// Sidecars listen to other topics than before.
+    /// Announces a change of the topics to which this host's sidecars subscribe.
     func listen(to topics: HostTopics) {
         self.topics = topics
         announceSoon()
@@ -134,7 +139,8 @@ final class HostPresence {
         announcement.extensions[KnownHost.missedKey] = missed.isEmpty ? nil : missed
         announcement.extensions[KnownHost.operatingKey] = keyIDs.isEmpty ? nil : keyIDs.flatMap { $0 }
         var bytes = try? announcement.signed(by: credential.signingKey)
-        // A long domain's name leaves no room for all: without its topics this host listens to everything.
+        // Drop optional extensions until the announcement fits, because a long domain name may leave too little room. Without its
+        // topic filter, this host receives all topics.
         for key in [KnownHost.missedKey, HostTopics.key, KnownHost.operatingKey] where bytes == nil {
             announcement.extensions[key] = nil
             bytes = try? announcement.signed(by: credential.signingKey)
@@ -146,9 +152,9 @@ final class HostPresence {
 
 extension Limits {
     static let hostEndpointsMaximum = 3
-    /// Between looks at the host's own addresses.
+    /// The interval at which the host's own addresses are checked.
     static let addressCheckInterval = MonotonicTime.Duration.seconds(3)
-    /// Announcements besides those that only renew one: at once, and each second after those.
+    /// The rate limit on host announcements other than renewals: the burst size, and the rate per second.
     static let topicWordsBurst = 16
     static let topicWordsPerSecond: UInt64 = 4
 }

@@ -1,7 +1,7 @@
-// Datagrams to all hosts of the local networks that this one is in, and from them: one socket a family.
+// Sends and receives multicast datagrams on this host's local networks, with one socket per address family.
 //
-// Every device has to be joined by itself, and is sent to by itself; those that appear later are, too. Nothing leaves
-// the local network: the time to live is 1.
+// The group is joined, and datagrams are sent, on each network interface separately, including interfaces that appear later. The
+// time to live is 1, so nothing leaves the local network.
 
 import Glibc
 import Identity
@@ -13,7 +13,7 @@ import SidecarProtocol
 import SystemIO
 import Transport
 
-/// On one event loop.
+/// The multicast sockets for LAN discovery. Must be used on one event loop.
 final class LANDiscoverySocket {
     private struct Family {
         let group: Endpoint
@@ -24,19 +24,21 @@ final class LANDiscoverySocket {
 
     private var families: [Family] = []
 
-    /// 239.255.74.0 and ff12::6d65:7368, chosen by this project in ranges that anybody may use; the port is the usual
-    /// one of nodes, by UDP.
+    /// The multicast groups 239.255.74.0 and ff12::6d65:7368, which this project chose from freely usable ranges. The UDP port is
+    /// the nodes' default port.
     static let groups = [
         Endpoint(IPAddress(v4: 0xEFFF_4A00), JoinToken.Address.usualPort),
         Endpoint(IPAddress(high: 0xFF12 << 48, low: 0x6D65_7368), JoinToken.Address.usualPort),
     ]
 
-    /// - Parameter heard: called with each datagram; anybody near may have sent it.
+    /// Opens the multicast sockets.
+    ///
+    /// - Parameter heard: called with each datagram, which anyone on the local network may have sent.
     init(on eventLoop: any EventLoop, heard: @escaping ([UInt8]) -> Void) throws(SystemError) {
         var problem = SystemError("multicast", code: EAFNOSUPPORT)
         let heard = NIOLoopBound(heard, eventLoop: eventLoop)
         for group in LANDiscoverySocket.groups {
-            // A kernel without one family has the other.
+            // Tolerate a failure in one address family, because the kernel may support only the other.
             do throws(SystemError) {
                 let socket = try LANDiscoverySocket.open(group)
                 let channel = DatagramBootstrap(group: eventLoop)
@@ -94,7 +96,7 @@ final class LANDiscoverySocket {
             Socket.set(.ipv6Only, on: socket)
             Socket.set(.ipv6(Option.loop6), to: 0, on: socket)
         }
-        // An IPv6 group of one link can't be bound to without naming the link.
+        // For IPv6, bind to the wildcard address, because binding to a link-local group requires naming an interface.
         let endpoint = isIPv4 ? group : Endpoint(IPAddress(high: 0, low: 0), group.port)
         let code = Socket.bind(socket, to: endpoint)
         guard code == 0 else {
@@ -113,7 +115,7 @@ final class LANDiscoverySocket {
         }
     }
 
-    /// Devices by which others can be reached.
+    /// Returns the indices of the non-loopback network interfaces that support multicast.
     private static func devices() -> [Int32] {
         guard let devices = try? System.enumerateDevices() else { return [] }
         return Set(
@@ -126,14 +128,14 @@ final class LANDiscoverySocket {
         ).sorted()
     }
 
-    /// `struct ip_mreqn`: the group, no address, the device.
+    /// Returns a `struct ip_mreqn` with the IPv4 group, no local address, and the interface index.
     private static func place(_ device: Int32) -> [UInt8] {
         groups[0].address.bytes + [0, 0, 0, 0] + bytes(device)
     }
 
     private static func bytes(_ number: Int32) -> [UInt8] { withUnsafeBytes(of: number) { Array($0) } }
 
-    /// Of <linux/in.h> and <linux/in6.h>; glibc's module map has some of them.
+    /// Socket option numbers from <linux/in.h> and <linux/in6.h>. The Glibc module exports only some of them.
     private enum Option {
         static let device: Int32 = 32
         static let loop: Int32 = 34
@@ -154,6 +156,6 @@ private final class LANDiscoveryReader: ChannelInboundHandler {
         heard(Array(unwrapInboundIn(data).data.readableBytesView))
     }
 
-    /// Errors are ignored: an unreadable datagram is somebody else's.
+    /// Ignores errors, because an unreadable datagram belongs to some other program.
     func errorCaught(context: ChannelHandlerContext, error: any Error) {}
 }

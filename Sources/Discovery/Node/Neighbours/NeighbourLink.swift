@@ -1,4 +1,4 @@
-// A connection to the node of another host: a channel around a NodeSession.
+// A connection to the node of another host: a NIO channel handler that drives a `NodeSession`.
 
 import Glibc
 import Identity
@@ -9,12 +9,12 @@ import SidecarProtocol
 import SystemIO
 import Transport
 
-/// Called on the event loop.
+/// Receives the events of a link to another node. All methods are called on the event loop.
 protocol NeighbourLinkDelegate: AnyObject {
     func established(_ link: NeighbourLink)
     func received(_ message: NodeMessage, from link: NeighbourLink)
     func heard(_ time: WallTime, of host: Certificate)
-    /// Once for each link, with the reason for the log.
+    /// Called once when the link has closed, with a reason for the log.
     func closed(_ link: NeighbourLink, reason: String)
 }
 
@@ -29,16 +29,16 @@ final class NeighbourLink: ChannelInboundHandler {
     private weak var delegate: (any NeighbourLinkDelegate)?
     private var context: ChannelHandlerContext?
     private var timer: Scheduled<Void>?
-    /// Nil: the other node closes it.
+    /// The reason why this side is closing the link, or nil if the other node closed it.
     private var reason: String?
-    /// Also before there is a connection, which is closed when it comes then.
+    /// Whether `close` was called. If that happens before the connection exists, it is closed as soon as it is established.
     private var isClosing = false
     private(set) var wasEstablished = false
     private var hasHeardClock = false
     private var tellsClockAt = MonotonicTime.current() + Limits.pingDuration
     /// Statements about managers that the neighbour has sent.
     var statements: [[UInt8]] = []
-    /// The other host was removed, and the link lasts only to show it that.
+    /// Whether the other host was removed from the domain, and the link stays open only to inform it.
     var isShownRemoval = false
 
     init(
@@ -60,12 +60,12 @@ final class NeighbourLink: ChannelInboundHandler {
 
     var isConnected: Bool { context != nil }
 
-    /// The name of the host at the other end, once it has proved it.
+    /// The name of the host at the other end, or nil until it has authenticated.
     var hostName: String? {
         if case .host(let name)? = session.peer?.subject { name } else { nil }
     }
 
-    /// Where the connection comes from, or leads.
+    /// The remote endpoint of the connection.
     var endpoint: Endpoint? { context?.channel.remoteAddress.flatMap { Endpoint($0) } }
     var address: IPAddress? { endpoint?.address }
 
@@ -113,19 +113,20 @@ final class NeighbourLink: ChannelInboundHandler {
         }
     }
 
-    /// A neighbour that doesn't read in time gets the data again when it reconnects.
+    /// Closes the link if its write buffer is full. A neighbour that reads too slowly gets the data again when it reconnects.
     func channelWritabilityChanged(context: ChannelHandlerContext) {
         guard !context.channel.isWritable else { return }
         close("the other node stopped reading")
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        // A node closes a connection with a wrong first flight unread, which resets it.
+        // A reset during the handshake means a refusal, because a node closes a connection with an invalid first message without
+        // reading it.
         let isRefused = !wasEstablished && (error as? IOError)?.errnoCode == ECONNRESET
         close(isRefused ? othersReason : "\(error)")
     }
 
-    /// Reports the peer's clock from the handshake, which a wrong clock may have ended.
+    /// Reports the peer's clock from the handshake, even if clock skew made the handshake fail.
     private func tellClock() {
         guard !hasHeardClock, let (host, time) = session.peerClock else { return }
         hasHeardClock = true
@@ -142,7 +143,7 @@ final class NeighbourLink: ChannelInboundHandler {
         self.context = nil
     }
 
-    /// An unauthenticated peer is told nothing by the node that it has called.
+    /// The log text for a close by the other node. It gives no cause, because a node tells an unauthenticated peer nothing.
     private var othersReason: String {
         wasEstablished
             ? "closed by the other node"
@@ -152,7 +153,7 @@ final class NeighbourLink: ChannelInboundHandler {
 
     // MARK: The session
 
-    /// Does something with the session, and then what it wants: bytes on the wire, a timer, the end.
+    /// Runs `body` on the session, closes the link if it throws, and then sends the session's output and sets its timer.
     private func attempt(_ body: (Now) throws(SessionError) -> Void) {
         do throws(SessionError) { try body(Now.current()) } catch { close("\(error)") }
         let output = session.takeOutput()
@@ -162,7 +163,7 @@ final class NeighbourLink: ChannelInboundHandler {
         setTimer()
     }
 
-    /// Uses a single timer; a deadline that has moved away is found out when it fires.
+    /// Sets a single timer for the session's next deadline. If the deadline has moved later, the timer is rescheduled when it fires.
     private func setTimer() {
         guard timer == nil, let context, let deadline = session.nextDeadline else { return }
         let duration = deadline - MonotonicTime.current()
@@ -171,7 +172,7 @@ final class NeighbourLink: ChannelInboundHandler {
         ) {
             self.timer = nil
             self.attempt { now throws(SessionError) in
-                // On an idle link it takes the place of the ping.
+                // Send the local time periodically. On an idle link, this message also serves as the keepalive.
                 if self.session.isEstablished, !self.session.hasGuest, self.tellsClockAt <= now.monotonic {
                     self.tellsClockAt = now.monotonic + Limits.pingDuration
                     try self.session.send(.clock(now.wall), at: now)

@@ -1,4 +1,4 @@
-// The connections of guests. They are in `links`, but never in `established`, which has only hosts.
+// Connections from guest containers. They are in `links`, but never in `established`, which contains only hosts.
 
 import Identity
 import Logging
@@ -23,7 +23,7 @@ extension Neighbours {
         relays.left(link.neighbour)
     }
 
-    /// Called with each new credential of this node.
+    /// Updates the guest-related state. Called with each new credential of this node.
     func reviewGuests(_ credential: Credential) {
         guard let issuer = credential.chain.first, issuer.isGuest else {
             return guestTokens.start(secrets: joins.guestSecrets.all.values, endpoints: presence.endpoints)
@@ -33,7 +33,7 @@ extension Neighbours {
         if isOutdated(former) { perform(neighbourhood.guestRenewed(at: .current())) }
     }
 
-    /// Whether this guest has since got a certificate by another root or another token.
+    /// Returns whether this guest's current certificate has a different root or token than `issuer`.
     func isOutdated(_ issuer: Certificate?) -> Bool {
         guard let issuer, let guestIssuer else { return false }
         return issuer.issuerKeyID != guestIssuer.issuerKeyID
@@ -43,7 +43,8 @@ extension Neighbours {
     func shareGuestTokens(after message: NodeMessage, from neighbour: TopicTable.Neighbour) {
         switch message {
         case .guest(.token(let message)): guestTokens.received(message, from: neighbour)
-        // The neighbour may have refused tokens of a manager that it knows only now.
+        // Offer the tokens again after the neighbour's trust bundle changes, because it may have refused those of a manager that
+        // it didn't know.
         case .trust: guestTokens.offer(to: neighbour)
         default: break
         }
@@ -55,7 +56,7 @@ extension Neighbours {
         let managers: Set<[UInt8]> = Set(delegate.bundle?.roster.managers.map(\.hostKeyID) ?? [])
         return established.filter { neighbour in
             guard let link = links[neighbour], let host = link.session.peer?.issuerKeyID else { return false }
-            // No statement names the first host while it is the only manager.
+            // If the roster is empty, try all neighbours, because no statement names the first host while it is the only manager.
             return (managers.isEmpty || managers.contains(host)) && !delegate.isRemoved(link)
         }
     }

@@ -1,5 +1,5 @@
-// Nodes' services to each other besides carrying announcements: they find each other again, try each other's ports, and carry
-// renewals of issuers to the managers.
+// The services that nodes provide each other besides relaying announcements: rediscovering hosts, probing each other's ports, and
+// forwarding issuer renewals to the managers.
 
 import Glibc
 import Identity
@@ -13,9 +13,9 @@ import SystemIO
 import Transport
 
 extension Neighbours {
-    // MARK: Finding hosts again
+    // MARK: Rediscovering hosts
 
-    /// These are all hosts that were seen.
+    /// Updates the dial targets and relays from the complete list of known hosts.
     func know(_ hosts: [KnownHost]) {
         perform(neighbourhood.know(hosts, at: MonotonicTime.current()))
         guard !established.isEmpty else { return }
@@ -23,7 +23,7 @@ extension Neighbours {
         relays.hear(unlinkedHosts.isEmpty ? [] : delegate.furtherCallees)
     }
 
-    /// Replaces a neighbour that has sent data which no honest node sends.
+    /// Disconnects and replaces a neighbour that has sent data that no honest node would send.
     func replace(_ neighbour: TopicTable.Neighbour, because fault: String) {
         guard let link = links[neighbour] else { return }
         guard !guests.contains(neighbour) else { return link.close(fault) }
@@ -37,14 +37,14 @@ extension Neighbours {
 
     private static let removal = "the current policy has removed this host"
 
-    /// Disconnects neighbours that the policy has removed, after giving them time to hear of it.
+    /// Disconnects the neighbours that the policy has removed, after a delay that lets them learn of it.
     func part(from revoked: Set<[UInt8]>) {
         for link in links.values where link.isOf(revoked) {
             eventLoop.assumeIsolated().scheduleTask(in: .seconds(2)) { link.close(Neighbours.removal) }
         }
     }
 
-    /// Lets a host that was away during its removal fetch the signed statements and policy. It never becomes a neighbour.
+    /// Lets a host that was offline during its removal fetch the signed statements and the policy. The host doesn't become a neighbour.
     func showRemoval(to link: NeighbourLink) {
         guard let bundle = delegate.bundle, !bundle.roster.isDisputed(by: link.session.offeredStatements)
         else { return link.close(Neighbours.removal) }
@@ -54,9 +54,9 @@ extension Neighbours {
         eventLoop.assumeIsolated().scheduleTask(in: .seconds(5)) { link.close(Neighbours.removal) }
     }
 
-    // MARK: Trying ports
+    // MARK: Probing ports
 
-    /// Checks whether a host is still there, though no longer connected.
+    /// Checks whether a disconnected host still accepts connections at any of its endpoints, and reports it as silent if not.
     func seek(_ host: String, at endpoints: [Endpoint]) {
         guard let target = endpoints.first?.socketAddress else {
             return delegate.handleNeighbour(.hostIsSilent(host))
@@ -76,13 +76,13 @@ extension Neighbours {
             }
     }
 
-    /// Asks whoever was dialled to dial back.
+    /// Asks a node that this one has dialled to test whether it can connect back.
     func askForProbe(_ link: NeighbourLink) {
         guard link.seed != nil, let port = presence.endpoints.first?.port else { return }
         link.send(.probe(port: port))
     }
 
-    /// Connects to a port at the address that the neighbour comes from, and to no other.
+    /// Tests a port for a neighbour and sends it the result. Only the neighbour's own source address is probed.
     func probe(_ neighbour: TopicTable.Neighbour, port: UInt16) {
         guard let address = links[neighbour]?.address else { return }
         let endpoint = Endpoint(address, port)
@@ -95,17 +95,17 @@ extension Neighbours {
 
     // MARK: Renewing issuers
 
-    /// From half of its life on, this host's issuer needs a root that lies on another host; so do its operator's and its
-    /// policy key, where it may have them.
+    /// Requests any due certificates for this host's issuer, operator key and policy key. After half of its lifetime, each must
+    /// be renewed by a root on another host.
     ///
-    /// - Parameter neighbour: who has just come; nil: all that are there.
+    /// - Parameter neighbour: the newly connected neighbour to ask, or nil to ask all of them.
     func renewCertificates(at neighbour: TopicTable.Neighbour? = nil) {
         // A guest's launcher renews the certificate with the token.
         guard !isGuest else { return }
         for order in [HostOrder.renewal, .operating, .offer] {
             ask(order) { reply in
                 if order == .operating { self.presence.lookAtKeys() }
-                // A manager may have signed it itself.
+                // If there is no request, reload the trust files, because a manager may have signed the certificate itself.
                 guard case .request(let request)? = reply else { return self.delegate.trustIsThere() }
                 for neighbour in neighbour.map({ [$0] }) ?? Array(self.established) {
                     self.send(.renewal(request: request), to: neighbour)
@@ -114,14 +114,15 @@ extension Neighbours {
         }
     }
 
-    /// A neighbour's issuer asks for its next certificate. Where no root is here, others are asked, too.
+    /// Passes a neighbour's renewal request to the local issuer, and sends back any certificate. The neighbour also asks other
+    /// hosts, in case this one has no root.
     func renewIssuer(of neighbour: TopicTable.Neighbour, _ request: [UInt8]) {
         ask(.renew(request: request, shown: links[neighbour]?.session.peerIssuer?.encoded)) { reply in
             switch reply {
             case .certificate(let certificate)?: self.send(.renewed(certificate: certificate), to: neighbour)
             case .refused(let reason)?:
                 self.logger.info("cannot renew another host's issuer certificate: \(reason)")
-            // A root that was offered may be in the bundle now.
+            // Reload the trust bundle, because the issuer may have added the offered root to it.
             default: self.delegate.trustIsThere()
             }
         }

@@ -1,4 +1,4 @@
-// Hosts of one local network find each other again, whatever addresses they have now.
+// LAN discovery, by which hosts on the same local network find each other again after their addresses change.
 
 import Logging
 import NIOCore
@@ -9,14 +9,14 @@ import Transport
 import Workloads
 
 extension Neighbours {
-    /// Neighbours hear of this host by their connections, and other hosts by this announcement.
+    /// Multicasts this host's encrypted announcement on the local network, for hosts that aren't connected to it.
     func announceOnLAN() {
         guard let lanAnnouncement, let key = discoveryKey, let socket = openDiscoverySocket() else { return }
         socket.send(
             lanAnnouncement.sealed(under: key, salt: HostCredential.random(LANAnnouncement.saltBytes)))
     }
 
-    /// Opened when it is first needed, and closed where the config no longer wants it.
+    /// Returns the LAN discovery socket, opening it on first use. Closes it and returns nil if the config disables LAN discovery.
     func openDiscoverySocket() -> LANDiscoverySocket? {
         guard configuration.discovers(by: .lan) else {
             discoverySocket?.close()
@@ -43,7 +43,8 @@ extension Neighbours {
 }
 
 extension Limits {
-    /// LAN announcements that are read at once, and each second after those: anybody near may send them.
+    /// The rate limit on LAN announcements that are processed, which anyone on the network can send: the burst size, and the rate
+    /// per second.
     static let lanAnnouncementsBurst = 64
     static let lanAnnouncementsPerSecond: UInt64 = 16
 }

@@ -1,8 +1,8 @@
-// How statements about managers spread between hosts.
+// Distribution of manager statements between hosts.
 //
-// A node tells each neighbour all statements of its bundle, when they meet and whenever the bundle changes. It passes
-// those that it lacks to its issuer, which checks them and writes the next bundle. A handshake carries them, too: a host
-// that was off can't verify a neighbour whose root it has never heard of, and learns of that root from the failed attempt.
+// A node sends each neighbour all statements in its bundle when they connect and whenever the bundle changes. It passes unknown
+// statements to its issuer, which verifies them and writes the next bundle. Handshakes carry the statements too: a host that was
+// offline can't verify a neighbour with a new root, but learns of that root from the failed attempt.
 
 import Identity
 import NIOCore
@@ -16,14 +16,14 @@ extension Neighbours {
         for statement in bundle.roster.statements { link.send(.manager(statement: statement.encoded)) }
     }
 
-    /// The issuer has written a bundle with other statements.
+    /// Sends the manager statements to all neighbours and guests after the issuer has changed them in the bundle.
     func spread(_ bundle: TrustBundle) {
         for link in links.values where established.contains(link.neighbour) || guests.contains(link.neighbour)
         {
             tellManagers(of: bundle, to: link)
             link.send(.trust(sequence: bundle.sequence))
             guard let issuer = link.session.peerIssuer, bundle.root(of: issuer) == nil else { continue }
-            // The neighbour gets time to hear of the removal.
+            // Delay the close, so that the neighbour can learn that its root was removed.
             eventLoop.assumeIsolated().scheduleTask(in: .seconds(2)) {
                 link.close("the root that certified this host was removed")
             }
@@ -31,7 +31,7 @@ extension Neighbours {
         guard bundle.roster.removals.contains(where: { bundle.roster.forgetsSoon($0.subject) }) else {
             return
         }
-        // The managers need the statements first, or they would leave the renewal to the removed root.
+        // Delay the renewal until the managers have the statements. Otherwise they would leave it to the removed root.
         eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(500)) {
             self.renewCertificates()
             self.credential.renew()
@@ -45,14 +45,16 @@ extension Neighbours {
     }
 
     func learn(fromClosed link: NeighbourLink) {
-        // A host whose root was removed completes its side of the handshake, and hears nothing after it.
+        // Fall back to the handshake's statements, because a host whose root was removed completes its side of the handshake but
+        // receives nothing afterwards.
         let offered = link.statements.isEmpty ? link.session.offeredStatements : link.statements
         guard !offered.isEmpty else { return }
         learning.ofOutsiders = (learning.ofOutsiders + offered).suffix(Limits.managerStatementsMaximum)
         learnSoon()
     }
 
-    /// Sends the issuer one request at a time, with all statements that have come until then.
+    /// Schedules passing the received statements to the issuer. Only one request is in flight at a time, and it includes all
+    /// statements so far.
     func learnSoon() {
         guard !learning.isDue else { return }
         learning.isDue = true
@@ -65,7 +67,7 @@ extension Neighbours {
         guard let roster = delegate.bundle?.roster else { return }
         var known = Set(roster.statements.map(\.encoded))
         var room = Limits.nodeFrameBytesMaximum / 2
-        // In another order each time, so that one neighbour's junk doesn't keep another one's statements out.
+        // Shuffle the lists, so that one neighbour's junk can't keep crowding out another's statements.
         let lists = (links.values.map(\.statements) + [learning.ofOutsiders]).shuffled()
         learning.ofOutsiders = []
         let offered = Array(
@@ -83,7 +85,8 @@ extension Neighbours {
         }
     }
 
-    /// A node that has just started hasn't had the time to hear a manager.
+    /// Returns the IDs of the offered takeovers that this node accepts. A node that has just started accepts none, because it
+    /// hasn't had time to hear from a manager.
     private func takeovers(among offered: [[UInt8]], _ roster: ManagerRoster) -> [[UInt8]] {
         let now = Now.current()
         let silence = TestDurations.takeoverSilence / 2
@@ -97,7 +100,8 @@ extension Neighbours {
         return statements.filter { $0.kind == .takeover && rule.accepts($0, in: roster) }.map(\.id)
     }
 
-    /// Judges takeovers again from time to time. Certificates that live for less than a node's own are renewed from here, too.
+    /// Periodically reevaluates takeovers. The same timer renews certificates that are too short-lived to wait for the node's own
+    /// renewal.
     func review(_ credential: Credential) {
         guard let issuer = credential.chain.first else { return }
         let life = CertificateLifetime(of: issuer)
@@ -118,7 +122,7 @@ struct ManagerLearning {
     let since = MonotonicTime.current()
     var isDue = false
     var isAsking = false
-    /// Statements from connections that have ended, and handshakes that have failed.
+    /// The statements from closed connections and failed handshakes.
     var ofOutsiders: [[UInt8]] = []
     var timer: Scheduled<Void>?
 }

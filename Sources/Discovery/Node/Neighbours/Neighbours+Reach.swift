@@ -1,13 +1,13 @@
-// Whether other hosts can connect to this one, and by which relays its sidecars call, and are called, where that fails.
+// Tracks whether other hosts can connect to this one, and chooses the relays that its sidecars use when direct connections fail.
 //
 // Theory of operation
 //
-//   Each neighbour knows by which first flights this host's sidecars are called, and passes them on. That is of use to
-//   two others that don't reach each other, whatever keeps them apart, and so it takes no vote: a caller whose direct way
-//   has failed asks the neighbours of its own host (`detours`), of which one may reach the callee's.
+//   Each neighbour can recognize the handshakes for this host's sidecars, and forwards them. This helps any two hosts
+//   that can't reach each other, for whatever reason, and needs no coordination: a caller whose direct path has failed
+//   tries the neighbours of its own host (`detours`), one of which may reach the callee's host.
 //
-//   A host that others can't connect to names relays besides, in what its sidecars announce. So does one that hears of
-//   a host through others alone: callers of earlier releases know only of these.
+//   A host that accepts no inbound connections also lists relays in its sidecars' announcements. So does a host that
+//   knows of another one only indirectly, because callers of earlier releases use only announced relays.
 
 import Identity
 import Logging
@@ -19,16 +19,17 @@ import Transport
 
 /// Neighbours' reports of whether this host is reachable.
 struct HostReach {
-    /// Whether each could connect to this host's port.
+    /// Whether each neighbour could connect to this host's port.
     private(set) var probes: [TopicTable.Neighbour: Bool] = [:]
     private(set) var willing: Set<TopicTable.Neighbour> = []
-    /// Where a neighbour sees this host, other than at an address of its own.
+    /// The endpoint at which a neighbour sees this host, if that isn't one of its own addresses.
     var seenAt: Endpoint?
     var relays: [Endpoint] = []
-    /// Neighbours that pass on what this host's sidecars can't reach themselves.
+    /// The endpoints of the neighbours that relay connections that this host's sidecars can't make directly.
     var detours: [Endpoint] = []
 
-    /// Nil before anybody has tried. A neighbour that can't connect stands for all those outside of a local network.
+    /// Whether all neighbours that have tried could connect to this host, or nil if none has tried. A single failure counts,
+    /// because that neighbour represents all hosts outside the local network.
     var isReachable: Bool? { probes.isEmpty ? nil : !probes.values.contains(false) }
 
     mutating func probed(by neighbour: TopicTable.Neighbour, isReached: Bool) {
@@ -56,7 +57,7 @@ extension Neighbours {
             logger.info("other hosts \(reach.isReachable == true ? "can" : "can't") connect to this host")
         }
         chooseRelays()
-        // A firewall may be opened, a router changed.
+        // Probe again later after a failure, because a firewall or router may have been reconfigured.
         guard !isReached else { return }
         eventLoop.assumeIsolated().scheduleTask(in: .seconds(60)) {
             if let link = self.links[neighbour] { self.askForProbe(link) }
@@ -72,7 +73,8 @@ extension Neighbours {
         status.unlinked = unlinkedHosts
     }
 
-    /// Where a neighbour is that this host has connected to, or that has come from where it says that it is called.
+    /// Returns the endpoint at which a neighbour accepts connections: the one that this host dialled, or the announced one at the
+    /// address that it connected from.
     func endpoint(of neighbour: TopicTable.Neighbour) -> Endpoint? {
         guard let link = links[neighbour] else { return nil }
         if link.seed != nil { return link.endpoint }
@@ -80,15 +82,15 @@ extension Neighbours {
         return host?.endpoints.first { $0.address == link.address }
     }
 
-    // MARK: Being relayed
+    // MARK: Using relays
 
     /// Tells a relay how to recognize handshakes for this host's sidecars.
     func askToRelay(_ link: NeighbourLink) { tellRelay(link, calls.relayed, isAll: true) }
 
-    /// A sidecar answers under a new key.
+    /// Registers a sidecar's new static key, and sends it to the neighbours that may relay for it.
     func answers(_ process: Int32, _ topic: TopicID, _ key: X25519PublicKey, of instance: InstanceID) {
         guard let callee = calls.answers(process, topic, key, of: instance) else { return }
-        // A neighbour may agree to relay later, and gets the whole list only when it connects.
+        // Notify all neighbours, because one may agree to relay later, and receives the full list only when it connects.
         for neighbour in established {
             if let link = links[neighbour] { tellRelay(link, [callee], isAll: false) }
         }
@@ -109,13 +111,14 @@ extension Neighbours {
         chooseRelays()
     }
 
-    /// A call for another neighbour's callee waits at this one's.
+    /// Fetches a connection that is waiting at the relay `neighbour`, for a callee on another neighbouring host.
     func fetch(_ number: CallNumber, for callee: InstanceID, from neighbour: TopicTable.Neighbour) {
         guard let endpoint = endpoint(of: neighbour), let domain, let discoveryKey else { return }
         relays.fetch(callee, at: endpoint, by: number.flight(of: domain, discoveryKey))
     }
 
-    /// Chooses two relays, so that one may end. Public ones first: those of the own network are of no use to others.
+    /// Chooses two relays, so that one may fail. Public addresses are preferred, because relays on this host's private network
+    /// are useless to other hosts.
     func chooseRelays() {
         var endpoints: [Endpoint] = []
         let willing = reach.willing.sorted { $0.number < $1.number }.compactMap { endpoint(of: $0) }
@@ -130,7 +133,8 @@ extension Neighbours {
             .relays(reach.relays, detours: reach.detours, isOpen: reach.isReachable == true))
     }
 
-    /// Hosts that are there, as others say, and that this one isn't connected with. Of many, that is most of them.
+    /// The hosts that others report as running, but that this host isn't connected to. Empty in a large domain, where that is
+    /// true of most hosts.
     var unlinkedHosts: [String] {
         let here = delegate.hosts.filter(\.isHere)
         guard !isGuest, here.count < Limits.hostsAllConnected else { return [] }
@@ -140,6 +144,6 @@ extension Neighbours {
 }
 
 extension Limits {
-    /// Relays by which a host's sidecars are called.
+    /// The maximum number of relays that a host's sidecars announce.
     static let relaysMaximum = 2
 }

@@ -1,18 +1,18 @@
-// The nodes of other hosts: seeds are dialled, and dialled again; others may connect.
+// Manages the connections to the nodes of other hosts (neighbours): dials and redials seeds, and accepts inbound connections.
 //
 // Theory of operation
 //
-//   Nothing happens before the issuer has given this node its host's certificate. From then on it listens,
-//   and dials whom the core's `Neighbourhood` names, when it says so.
+//   Nothing happens until the issuer has given this node its host certificate. The node then listens, and dials the
+//   peers that the core's `Neighbourhood` chooses, at the times that it chooses.
 //
-//   A changed configuration is taken over live: listening sockets and connections to seeds that it no longer
-//   names are closed, new ones opened. Who connected to a socket that is closed stays connected.
+//   Configuration changes apply live: listeners and seed connections that are no longer listed are closed, and new
+//   ones opened. Connections that were accepted on a closed listener stay open.
 //
-//   Unauthenticated peers may connect, too. A thread of each listener's own (`PeerAcceptor`) looks at their first flight, and
-//   only who knows the domain, or an open invitation, comes to the event loop.
+//   Unauthenticated peers can connect too. Each listener has a thread (`PeerAcceptor`) that checks their first handshake
+//   message, and only peers that know the domain's key or an open invitation reach the event loop.
 //
-//   Two nodes that are seeds of each other have two connections. Each tells everything once; what comes
-//   second is known already and goes no further.
+//   Two nodes that are seeds of each other have two connections. Each update is sent on both, and the duplicate is
+//   recognized and not forwarded.
 
 import Glibc
 import Identity
@@ -26,23 +26,23 @@ import SystemIO
 import Transport
 import Workloads
 
-/// Called on the event loop.
+/// The node's state and callbacks that `Neighbours` depends on. All members are used on the event loop.
 protocol NeighboursDelegate: AnyObject {
-    /// The domain's bundle is on this disk, or may have changed; called before any of the others.
+    /// Called when the domain's trust bundle is available on disk or may have changed. The first call precedes all other callbacks.
     func trustIsThere()
     func handleNeighbour(_ input: TopicTable.Input)
     var bundle: TrustBundle? { get }
-    /// By the policy in force.
+    /// The key IDs that the current policy revokes.
     var revokedKeyIDs: Set<[UInt8]> { get }
-    /// All that were seen, as they are now.
+    /// All known hosts, with their current state.
     var hosts: [KnownHost] { get }
-    /// The callees on hosts that only neighbours reach.
+    /// The callees on hosts that this node reaches only through its neighbours.
     var furtherCallees: [RelayedCallee] { get }
     /// Whether the policy in force has removed the host of this link.
     func isRemoved(_ link: NeighbourLink) -> Bool
-    /// See `TopicTable.removalMessages`.
+    /// Returns the messages that inform a removed host of its removal. See `TopicTable.removalMessages`.
     func removalMessages(after message: NodeMessage?) -> [NodeMessage]
-    /// Whether the policy in force has all hosts of the domain look for each other on the internet.
+    /// Whether the current policy makes all hosts of the domain search for each other on the internet.
     var isSearchedOnInternet: Bool { get }
 }
 
@@ -56,11 +56,11 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     private(set) var established: Set<TopicTable.Neighbour> = []
     var guests: Set<TopicTable.Neighbour> = []
     private var listeners: [String: NodeListener] = [:]
-    /// Why others can't connect, by the endpoint as it is configured.
+    /// The errors that prevent listening, keyed by the configured endpoint.
     private var listenProblems: [String: String] = [:]
     let joins: JoinServer
     private(set) var guestTokens: GuestTokenService!
-    /// On a guest, the certificate of its issuer.
+    /// The certificate of this node's issuer if the node runs in a guest, and otherwise nil.
     var guestIssuer: Certificate?
     private(set) var presence: HostPresence!
     private(set) var calls: CallDispatcher!
@@ -68,7 +68,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     var reach = HostReach()
     let issuerSocket: String
     let tableNodesFile: String
-    /// Questions to the issuer that are open.
+    /// The pending requests to the issuer.
     var asked: [Int: IssuerQuery] = [:]
     var questions = 0
     var learning = ManagerLearning()
@@ -79,7 +79,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     var lanAnnouncements = TokenBucket(
         burst: Limits.lanAnnouncementsBurst, perSecond: Limits.lanAnnouncementsPerSecond)
     var neighbourhood = Neighbourhood(chance: .random(in: .min ... .max))
-    /// Nil where the config doesn't want it.
+    /// The search for other hosts on the internet, or nil if it is disabled.
     var internet: InternetSearch?
     private var timer: Scheduled<Void>?
     private var handshakes: HandshakeSlots<TopicTable.Neighbour> = {
@@ -144,10 +144,10 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
 
     func start() { credential.renew() }
 
-    /// Whether other hosts may need this node though nobody here does.
+    /// Whether other hosts may need this node even if no local client does, because it listens or has seeds.
     var areWanted: Bool { !isGuest && !(configuration.listen.isEmpty && configuration.otherSeeds.isEmpty) }
 
-    /// Whether this node is itself a guest's.
+    /// Whether this node runs in a guest container.
     var isGuest: Bool { credential.current?.chain.first?.isGuest == true }
 
     private func begin() {
@@ -195,7 +195,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
             case .part(let neighbour, let reason): links[neighbour]?.close(reason)
             case .announceOnLAN: announceOnLAN()
             case .tell(let seed, let problem):
-                // Anybody may have left an address in the DHT.
+                // Log failures of addresses from the DHT at debug level, because anyone can publish one there.
                 let isFound =
                     internet?.hasFound(seed) == true && !configuration.seeds.contains(seed)
                 logger.log(level: isFound ? .debug : .notice, "\(seed): \(problem); retrying")
@@ -225,8 +225,8 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
         links[neighbour]?.send(message)
     }
 
-    /// The trust bundle or this host's issuer has changed. After a rotation everybody proves themselves again, and tells
-    /// everything again.
+    /// Handles a change of the trust bundle or of this host's issuer. After a root rotation, all links are closed, so that peers
+    /// reauthenticate and resend their state.
     func follow(_ bundle: TrustBundle, after former: TrustBundle) {
         guard hasBegun else { return }
         credential.renew()
@@ -258,12 +258,12 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
         }
     }
 
-    /// Where others can't connect though they should, and why; empty where all is well.
+    /// The errors that prevent this node from listening, one per line. Empty if there are none.
     var problem: String { listenProblems.values.sorted().joined(separator: "\n") }
 
     var isListening: Bool { !listeners.isEmpty }
 
-    /// The keys against which first flights are checked.
+    /// The keys against which the first handshake messages of inbound connections are checked.
     private var keys: FirstFlightKeys {
         var keys = FirstFlightKeys()
         if let own = credential.current {
@@ -323,7 +323,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
             .withConnectedSocket(socket)
             .assumeIsolated()
             .whenFailure { _ in
-                // Reset meanwhile.
+                // The connection was reset in the meantime.
                 self.links[link.neighbour] = nil
                 self.handshakes.leave(link.neighbour)
             }
@@ -331,7 +331,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
 
     // MARK: Joining
 
-    /// Lets a host in that knows the secret, as the issuer decides.
+    /// Starts accepting join requests from hosts or guests that know `secret`. The issuer decides on each request.
     func expect(
         _ secret: InvitationSecret, for duration: MonotonicTime.Duration?, at addresses: [JoinToken.Address]
     )
@@ -343,7 +343,8 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     }
 
     private func dial(_ seed: String) {
-        // Both are there: dialling begins with the certificate, and a seed is split before it is taken.
+        // This guard shouldn't fail: dialling starts only after the certificate has arrived, and seeds are parsed before they are
+        // accepted.
         guard let own = credential.current, let (host, port) = Neighbours.split(seed) else { return }
         let bound = NIOLoopBound(self, eventLoop: eventLoop)
         ClientBootstrap(group: eventLoop)
@@ -372,7 +373,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
         return link
     }
 
-    /// Links whose channel never became active: one for each address of the seed that was tried.
+    /// Removes a seed's links whose channel never became active. There is one for each of its addresses that was tried.
     private func forgetUnconnected(_ seed: String) {
         for link in links.values where link.seed == seed && !link.isConnected {
             links[link.neighbour] = nil
@@ -382,7 +383,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     // MARK: Links
 
     func established(_ link: NeighbourLink) {
-        // A removed host keeps its slot among the handshakes, which bounds its connections.
+        // A removed host keeps its handshake slot, which limits the number of its connections.
         guard !delegate.isRemoved(link) else { return showRemoval(to: link) }
         handshakes.leave(link.neighbour)
         guard !isOutdated(link.session.ownIssuer) else {
@@ -409,7 +410,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
                 at: MonotonicTime.current()))
         if let seed = link.seed { internet?.met(seed) }
         delegate.handleNeighbour(.neighbourCame(link.neighbour, host: link.hostName))
-        // A neighbour that has connected to this host needn't probe it.
+        // An inbound connection already proves that the neighbour can reach this host.
         if link.seed == nil { reach.probed(by: link.neighbour, isReached: true) }
         tell(link, isLinked: true)
         guestTokens.connected(link.neighbour)
@@ -456,7 +457,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
         parted(link.neighbour, from: link.seed, reason)
     }
 
-    // MARK: Names
+    // MARK: Buffer limits and address parsing
 
     private static let waterMark = ChannelOptions.Types.WriteBufferWaterMark(
         low: Limits.neighbourQueueBytesMaximum / 2, high: Limits.neighbourQueueBytesMaximum)

@@ -1,5 +1,5 @@
-// The node's config file, by a short-lived `mesh config compile-node`: the YAML parser would cost this
-// process more memory than all else in it.
+// Loads the node's config file by running a short-lived `mesh config compile-node`, because the YAML parser would use more memory
+// than the rest of this process.
 
 import CLinuxShims
 import Glibc
@@ -11,7 +11,7 @@ import Workloads
 
 enum NodeConfigurationFile {
     enum Outcome: Sendable {
-        /// There is no file: this host's node meets nobody.
+        /// There is no config file, so this host's node connects to no other hosts.
         case absent
         case read(NodeConfiguration)
         /// The compiler's error message, with file and line.
@@ -51,7 +51,7 @@ enum NodeConfigurationFile {
         }
     }
 
-    /// The `mesh` of this installation.
+    /// Returns the path of the `mesh` executable next to this one, or nil if there is none.
     private static func beside() -> String? {
         var buffer = [UInt8](repeating: 0, count: Int(PATH_MAX))
         let count = buffer.withUnsafeMutableBytes {
@@ -70,7 +70,8 @@ enum NodeConfigurationFile {
         var error: [UInt8]
     }
 
-    /// The child writes far less than a pipe holds, so its two streams can be read one after the other.
+    /// Runs a command, and returns its status and output. The two streams are read one after the other, which is safe because the
+    /// child writes far less than a pipe holds.
     private static func run(_ words: [String]) -> Child? {
         var (output, error): ([Int32], [Int32]) = ([-1, -1], [-1, -1])
         guard pipe(&output) == 0 else { return nil }
@@ -101,7 +102,7 @@ enum NodeConfigurationFile {
         ).spawn()
     }
 
-    /// All that comes until its end, of which the first 64 KiB are kept.
+    /// Reads a descriptor until end of file, and returns about the first 64 KiB.
     private static func drain(_ descriptor: Int32) -> [UInt8] {
         var bytes: [UInt8] = []
         var buffer = [UInt8](repeating: 0, count: 4096)

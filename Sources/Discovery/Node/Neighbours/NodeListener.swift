@@ -1,4 +1,4 @@
-// A port of this host at which other hosts connect: their nodes, and joining hosts with an invitation.
+// A TCP port at which other hosts connect: their nodes, and joining hosts with an invitation.
 
 import Glibc
 import Identity
@@ -10,11 +10,11 @@ import SidecarProtocol
 import SystemIO
 import Transport
 
-/// Called on the event loop.
+/// Receives the connections of a `NodeListener`. All methods are called on the event loop.
 protocol NodeListenerDelegate: AnyObject {
-    /// A connection whose first flight is right, and still unread. The callee's from now on.
+    /// Handles a connection whose first handshake message is valid and still unread. The delegate takes ownership of the socket.
     func accept(_ socket: Int32, _ flight: FirstFlight)
-    /// For the log; once a second at most.
+    /// Reports a refused connection for the log, at most once a second.
     func refused(_ description: String)
 }
 
@@ -22,7 +22,7 @@ final class NodeListener {
     /// The bound endpoint.
     let endpoint: Endpoint
     private let acceptor: PeerAcceptor
-    /// This listener, until it is closed.
+    /// A reference to this listener for the acceptor's callbacks. Cleared when the listener is closed.
     private let owner: NIOLoopBoundBox<NodeListener?>
     private weak var delegate: (any NodeListenerDelegate)?
 
@@ -50,7 +50,7 @@ final class NodeListener {
         owner.value = self
     }
 
-    /// Accepts connections of peers that know one of these keys.
+    /// Sets the keys that a peer's first handshake message must match.
     func use(_ keys: FirstFlightKeys) throws(SystemError) { try acceptor.use(keys) }
 
     private func take(_ socket: Int32) {
@@ -61,22 +61,23 @@ final class NodeListener {
         delegate.accept(socket, flight)
     }
 
-    /// Established connections stay open.
+    /// Stops accepting connections. Established connections stay open.
     func close() {
         owner.value = nil
         acceptor.close()
     }
 }
 
-/// Says why unauthenticated peers were refused, without letting them fill the log.
+/// Describes why unauthenticated peers were refused, at a limited rate so that they can't fill the log.
 ///
-/// `@unchecked Sendable`: what changes is used with the lock held.
+/// `@unchecked Sendable` is safe because `lock` protects the mutable state.
 private final class RefusalGate: @unchecked Sendable {
     private let lock = ThreadLock()
     private var last: MonotonicTime?
     private var unsaid = 0
 
-    /// Nil for a peer that has sent nothing, and for more than one a second.
+    /// Returns the log message for a refused connection. Returns nil if the peer has sent nothing, or if a message was returned
+    /// within the last second.
     func describe(_ socket: Int32) -> String? {
         var byte: UInt8 = 0
         guard recv(socket, &byte, 1, Int32(MSG_PEEK)) > 0 else { return nil }

@@ -1,4 +1,4 @@
-// The capabilities and system calls that node and issuer keep once they are set up, and before they hear from anybody.
+// The capabilities and system calls that the node and the issuer keep after setup. They are restricted before any client is served.
 
 import CLinuxShims
 import Glibc
@@ -6,21 +6,21 @@ import SystemIO
 import Transport
 
 extension Confinement {
-    /// With exec, for the issuer and the compiler of the config file: both inherit the list, and so they can
-    /// do no more than the node.
+    /// The system calls allowed to the node. They include exec, for the issuer and the config compiler, which inherit the filter
+    /// and so can't do more than the node.
     package static let nodeCalls =
         SystemCalls.runtime + SystemCalls.eventLoop + SystemCalls.network + SystemCalls.files
         + SystemCalls.processes + SystemCalls.programs + SystemCalls.relaying
 
-    /// Without network and without exec.
+    /// The system calls allowed to the issuer, which exclude networking and exec.
     package static let issuerCalls =
         SystemCalls.runtime + SystemCalls.eventLoop + SystemCalls.files + SystemCalls.processes
 
-    /// Root's issuer looks at the programs of other users that ask for names.
+    /// The capabilities that root's issuer needs to inspect the programs of other users that request workload names.
     private static let issuerCapabilities: UInt64 =
         1 << UInt64(MESH_CAN_TRACE) | 1 << UInt64(MESH_CAN_READ_ALL)
 
-    /// Includes the issuer's capabilities, since a child can't have more than its parent.
+    /// The node's capabilities. They include the issuer's, because a child can't have more than its parent.
     private static let nodeCapabilities = issuerCapabilities | 1 << UInt64(MESH_CAN_BIND_LOW_PORTS)
 
     package static func enterAsNode() -> [SystemError] { enter(keeping: nodeCapabilities, nodeCalls) }
@@ -28,7 +28,7 @@ extension Confinement {
 }
 
 extension SystemCalls {
-    /// Waiting for the ends of processes (ProcessWatch).
+    /// The system calls for waiting for process exits (`ProcessWatch`).
     fileprivate static let processes: [SystemCall] = [
         SystemCall("pidfd_open", SYS_pidfd_open, because: "waiting for a launcher or sidecar to exit"),
         SystemCall("signalfd4", SYS_signalfd4, because: "reading signals"),
@@ -37,12 +37,13 @@ extension SystemCalls {
             because: "an event loop shuts down on a libdispatch thread, which sets its priority"),
     ]
 
-    /// Passing on what is between other hosts (Splicer).
+    /// The system calls for relaying connections between other hosts (`Splicer`).
     fileprivate static let relaying: [SystemCall] = [
         SystemCall("splice", SYS_splice, because: "relaying connections without reading their data")
     ]
 
-    /// Starting a program (NodePart, NodeConfigurationFile), and what it needs before its own list.
+    /// The system calls for starting a child program (`NodePart`, `NodeConfigurationFile`), and those that the child needs before
+    /// it installs its own filter.
     fileprivate static let programs: [SystemCall] =
         [
             SystemCall(

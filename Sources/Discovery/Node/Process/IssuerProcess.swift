@@ -1,13 +1,13 @@
-// The child that alone reads the issuer key: started with the node, started again when it dies.
+// The issuer child process, which alone reads the issuer key. It is started with the node, and restarted if it dies.
 
 import CLinuxShims
 import Glibc
 import SystemIO
 import Transport
 
-/// Starts `mesh-node issuer`. The child finds its listening socket as descriptor 3, and writes its log to
-/// standard error, a pipe whose lines the node puts into its own log. The listening socket outlives a
-/// child: those who connect while none runs are served by the next.
+/// Starts `mesh-node issuer`. The child inherits its listening socket as descriptor 3, and logs to standard error, a pipe that
+/// the node copies into its own log. The socket outlives the child, so clients that connect while none is running are served by
+/// the next.
 struct IssuerProcess {
     /// The exit code of an issuer that is to be started again only when a client connects.
     static let idleExitCode: Int32 = 75
@@ -20,9 +20,11 @@ struct IssuerProcess {
     /// Identifies the watch on the listener while no issuer runs.
     private(set) var clientToken: ProcessWatch.Token?
 
+    /// Creates the handle without starting the process.
+    ///
     /// - Parameters:
-    ///   - listener: the bound socket, close-on-exec.
-    ///   - logPipe: where the child writes lines.
+    ///   - listener: the bound socket, with close-on-exec set.
+    ///   - logPipe: the pipe to which the child writes its log.
     init(listener: Int32, logPipe: Int32) {
         self.listener = listener
         self.logPipe = logPipe
@@ -44,14 +46,15 @@ struct IssuerProcess {
 
     static func wasIdle(waitStatus: Int32) -> Bool { waitStatus == idleExitCode << 8 }
 
-    /// - Returns: whether the watch will report the next client.
+    /// Watches the listener for the next client while no issuer is running. Returns false if the watch couldn't be set up.
     mutating func awaitClient(_ watch: ProcessWatch) -> Bool {
-        // A listener becomes readable like a pidfd. The watch closes its descriptor, so it gets a copy.
+        // A listener can be watched like a pidfd, because both become readable. Pass a duplicate, because the watch closes its
+        // descriptor.
         clientToken = watch.watch(pidfd: fcntl(listener, F_DUPFD_CLOEXEC, 0))
         return clientToken != nil
     }
 
-    /// Takes the ended child's status.
+    /// Reaps the exited child and returns its wait status.
     mutating func reap() -> Int32 {
         let status: Int32 = ChildProcess.wait(for: processID)
         processID = 0

@@ -1,16 +1,16 @@
-// Waits for the ends of processes, and for signals, on the node's first thread.
+// Waits for process exits and signals on the node's main thread.
 
 import CLinuxShims
 import Glibc
 import Synchronization
 import SystemIO
 
-/// An epoll of pidfds and of one signalfd. `watch` and `forget` may be called from any thread: the kernel
-/// keeps the set. Only `run`'s thread reads events.
+/// An epoll instance that watches pidfds and one signalfd. `watch` and `forget` may be called from any thread, because the kernel
+/// maintains the set. Only the thread that calls `run` reads events.
 final class ProcessWatch: Sendable {
     enum Event {
         case signal(Int32)
-        /// The process behind this token has ended; the watch on it is gone.
+        /// The process with this token has exited, and is no longer watched.
         case ended(Token)
     }
 
@@ -38,7 +38,8 @@ final class ProcessWatch: Sendable {
     private let signals: Int32
     private let state = Mutex(State())
 
-    /// Blocks the signals for the whole process; call it before any thread is started.
+    /// Blocks the given signals and creates the watch. Must be called before any thread is started, so that the whole process
+    /// blocks them.
     init(signals wanted: [Int32] = [SIGTERM, SIGINT]) throws(FileError) {
         var set = sigset_t()
         sigemptyset(&set)
@@ -53,11 +54,10 @@ final class ProcessWatch: Sendable {
         }
     }
 
-    /// Owns the pidfd from now on. Nil where the process can't be watched; the pidfd is closed then, and errno
-    /// says why.
+    /// Starts watching a process, and takes ownership of `pidfd`. On failure, closes it, sets `errno` and returns nil.
     func watch(pidfd: Int32) -> Token? {
         let token = state.withLock { state in
-            // Never the number of the signals' token, whatever the descriptor.
+            // Wrap the counter before `UInt32.max`, so that no token can equal the one reserved for signals.
             state.counter = state.counter == UInt32.max - 1 ? 1 : state.counter + 1
             let token = Token(descriptor: pidfd, number: state.counter)
             state.watched.insert(token)
@@ -81,9 +81,9 @@ final class ProcessWatch: Sendable {
         }
     }
 
-    /// Whether the process has ended, told or not: the event may be on its way still.
+    /// Returns whether the process has exited, even if its event hasn't been reported yet.
     func hasEnded(_ token: Token) -> Bool {
-        // Under the lock, since the descriptor may be closed and be another's without it.
+        // Poll while holding the lock, because the descriptor could otherwise be closed and reused.
         state.withLock { state in
             guard state.watched.contains(token) else { return true }
             return Poll.hasInput(token.descriptor)

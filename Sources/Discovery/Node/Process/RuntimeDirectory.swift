@@ -5,30 +5,31 @@ import Primitives
 import SystemIO
 import Workloads
 
-/// The directory whose lock makes this process its user's only node. The process holds the lock as long as it lives.
+/// The runtime directory, whose lock makes this process its user's only node. The lock is held until the process exits.
 struct RuntimeDirectory {
     let paths: MeshPaths
     private var lock: Int32 = -1
-    /// Root's node also serves the sidecars of other users; who they are, the kernel says.
+    /// Whether this node also serves the sidecars of other users, whom the kernel identifies. True for root's node and for a
+    /// shared node.
     var isSystem: Bool { geteuid() == 0 || isShared }
-    /// The node of all users, which its unit starts as a user of its own. It stays, whoever needs it.
+    /// Whether this is the shared node for all users, which its systemd unit runs as a dedicated user. It doesn't exit when idle.
     var isShared: Bool { geteuid() != 0 && paths.runtime == MeshPaths.systemRuntime }
 
     init(paths: MeshPaths) { self.paths = paths }
 
     enum Outcome {
         case claimed(RuntimeDirectory)
-        /// Another node lives and answers, or the node of all users has this directory.
+        /// Another node is running and responding, or the shared node owns this directory.
         case alreadyRunning
     }
 
-    /// Makes the directories and takes the lock. A node that holds it but doesn't answer is about to end;
-    /// that is waited for, so that whoever started this one finds a node.
+    /// Creates the directories and takes the lock. If a node holds the lock but doesn't respond, it is about to exit, so this
+    /// waits for it. Whoever started this process then finds a running node.
     static func claim(_ paths: MeshPaths) throws(FileError) -> Outcome {
         var directory = RuntimeDirectory(paths: paths)
         // A shared node owns only its subdirectory of the runtime directory.
         if !directory.isShared {
-            // A launch may have asked for this node just before mesh-system.service took the directory over.
+            // A launcher may have requested this node just before mesh-system.service took over the directory.
             if SharedDirectory.isReached(MeshPaths.systemNodeDirectory, by: paths.nodeDirectory) {
                 return .alreadyRunning
             }
@@ -38,7 +39,7 @@ struct RuntimeDirectory {
         let lock = open(paths.nodeLock, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0o600)
         guard lock >= 0 else { throw FileError(paths.nodeLock, call: "open") }
         directory.lock = lock
-        // The descriptor is kept open, and so the lock held, until the process ends.
+        // The descriptor stays open, and so the lock stays held, until the process exits.
         for _ in 0..<claimAttemptsMaximum {
             if flock(lock, LOCK_EX | LOCK_NB) == 0 { return .claimed(directory) }
             guard errno == EWOULDBLOCK || errno == EINTR else {
@@ -52,26 +53,27 @@ struct RuntimeDirectory {
             fix: "stop that process (`mesh node stop`, or kill it)")
     }
 
-    /// Whether the lock is still this node's. Otherwise the directory was removed, and may be another node's by now.
+    /// Whether the lock file is still the one that this node locked. If not, the directory was removed and may now belong to
+    /// another node.
     var holdsLock: Bool { FileBytes.isSameFile(lock, as: paths.nodeLock) }
 
     var isComplete: Bool {
         holdsLock && access(paths.topicsSocket, F_OK) == 0 && access(paths.issuerSocket, F_OK) == 0
     }
 
-    /// Binds a socket in place of what an earlier node left, and listens.
+    /// Binds a listening socket at `path`, replacing any socket that an earlier node left there.
     func listen(at path: String) throws(FileError) -> Int32 {
         guard let listener = Socket.make(AF_UNIX, isBlocking: false) else {
             throw FileError(path, call: "socket")
         }
         unlink(path)
-        // bind(2) gives the name the mode of the socket itself, less the umask: nobody can connect between
-        // bind and a later chmod who may not afterwards.
+        // Set the mode before binding. bind(2) copies it, minus the umask, to the socket file, so there is no window in which
+        // unauthorized users can connect.
         guard fchmod(listener, isSystem ? 0o666 : 0o600) == 0 else {
             throw FileError(path, call: "fchmod")
         }
         guard Socket.bind(listener, to: path) == 0 else { throw FileError(path, call: "bind") }
-        // The umask may have taken what other users' sidecars need.
+        // Set the mode again, because the umask may have removed permissions that other users' sidecars need.
         if isSystem, chmod(path, 0o666) != 0 { throw FileError(path, call: "chmod") }
         guard Socket.listen(listener, backlog: listenBacklog) == 0 else {
             throw FileError(path, call: "listen")
@@ -79,10 +81,10 @@ struct RuntimeDirectory {
         return listener
     }
 
-    /// Takes the sockets' names away, unless somebody has connected in the meantime. Whoever finds no
-    /// socket afterwards starts a node of their own; nobody is left in a queue that nobody serves.
+    /// Removes the socket files before an idle exit, unless a client has connected in the meantime. A later client finds no
+    /// socket and starts a new node, so none is left waiting in an unserved backlog.
     ///
-    /// - Returns: false where a connection waits, and the names are back then; always of a shared node.
+    /// - Returns: false if a connection is waiting, in which case the files are restored. Always false for a shared node.
     func retire(listeners: [(path: String, descriptor: Int32)]) -> Bool {
         guard !isShared else { return false }
         for (path, _) in listeners { rename(path, path + ".retired") }
@@ -93,7 +95,7 @@ struct RuntimeDirectory {
         return !isAwaited
     }
 
-    /// Whether somebody accepts connections at `path`.
+    /// Returns whether a process accepts connections at `path`.
     private static func answers(_ path: String) -> Bool {
         guard let probe = Socket.connected(to: path, isBlocking: false) else { return false }
         close(probe)
@@ -101,7 +103,7 @@ struct RuntimeDirectory {
     }
 }
 
-/// 2 s for a node that is about to end.
+/// The number of attempts to take the lock. With the interval below, this gives an exiting node 2 seconds.
 private let claimAttemptsMaximum = 400
 private let claimIntervalMicroseconds: UInt32 = 5000
 private let listenBacklog: Int32 = 1024

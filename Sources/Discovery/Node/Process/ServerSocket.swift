@@ -1,4 +1,4 @@
-// A listening unix socket whose connections carry frames, for node and issuer alike.
+// A listening Unix socket whose connections carry length-prefixed frames. Both the node and the issuer use it.
 
 import CLinuxShims
 import Glibc
@@ -15,10 +15,10 @@ struct PeerProcess: Hashable, Sendable {
     let processID: Int32
 }
 
-/// Why a process can't be waited for.
+/// The reason why a process can't be watched for its exit.
 enum WatchProblem: Error, Equatable, CustomStringConvertible {
     case hasEnded
-    /// The node, and not the process, lacks something: descriptors, memory.
+    /// The node has run out of a resource, such as descriptors or memory. The value is the errno.
     case lacks(Int32)
 
     init(_ code: Int32) {
@@ -35,7 +35,7 @@ enum WatchProblem: Error, Equatable, CustomStringConvertible {
     }
 }
 
-/// An accepted connection. All on the server's event loop.
+/// An accepted client connection. Must be used on the server's event loop.
 final class ServerConnection {
     let number: UInt64
     let peer: PeerProcess
@@ -51,19 +51,19 @@ final class ServerConnection {
         channel.writeAndFlush(ByteBuffer(framing: body), promise: nil)
     }
 
-    /// Closes, after what was sent before.
+    /// Closes the connection after the data already sent has been written.
     func close() {
         let channel = channel
         channel.writeAndFlush(ByteBuffer()).whenComplete { _ in channel.close(promise: nil) }
     }
 
-    /// Calls `body` with the socket itself; nil where it is closed.
+    /// Calls `body` with the connection's socket descriptor. Returns nil if the connection is closed.
     func withSocket<Result>(_ body: (Int32) -> Result) -> Result? {
         try? channel.pipeline.syncOperations.withUnsafeTransportIfAvailable(
             of: NIOBSDSocket.Handle.self, body)
     }
 
-    /// A descriptor of the peer's process, readable once it has ended.
+    /// Returns a pidfd for the peer's process, which becomes readable when that process exits.
     func openPidfd() throws(WatchProblem) -> Int32 {
         let result = try? channel.pipeline.syncOperations.withUnsafeTransportIfAvailable(
             of: NIOBSDSocket.Handle.self
@@ -81,12 +81,11 @@ final class ServerConnection {
 protocol ServerConnectionDelegate: AnyObject {
     func connected(_ connection: ServerConnection)
     func received(_ frame: [UInt8], from connection: ServerConnection)
-    /// Once for each `connected`, with the reason for the log.
+    /// Called once for each connection that was reported to `connected`, with a reason for the log.
     func disconnected(_ connection: ServerConnection, reason: String)
 }
 
-/// Accepts on a socket that is bound and listens already, up to a number of connections at once; those
-/// past it are closed.
+/// Accepts connections on a socket that is already listening. Connections beyond the concurrency limit are closed.
 final class ServerSocket {
     private let eventLoop: any EventLoop
     private let connectionCountMaximum: Int
@@ -105,7 +104,9 @@ final class ServerSocket {
         idleMemory = IdleMemory(eventLoop: eventLoop)
     }
 
-    /// - Parameter listener: a descriptor of its own, which the channel closes.
+    /// Starts accepting connections.
+    ///
+    /// - Parameter listener: the listening socket. The channel takes ownership of this descriptor and closes it.
     func serve(_ listener: Int32) -> EventLoopFuture<any Channel> {
         let bound = NIOLoopBound(self, eventLoop: eventLoop)
         return ServerBootstrap(group: eventLoop)
@@ -174,7 +175,7 @@ private final class ServerConnectionHandler: ChannelInboundHandler {
         delegate.received(unwrapInboundIn(data), from: connection)
     }
 
-    /// A client that doesn't read what it asked for is closed, before its queue grows past the limit.
+    /// Closes the connection of a client that doesn't read its responses, before its queue grows past the limit.
     func channelWritabilityChanged(context: ChannelHandlerContext) {
         guard !context.channel.isWritable else { return }
         reason = "the client stopped reading"

@@ -1,17 +1,17 @@
-// Calls between other hosts, of which neither can connect to the other, go through this one.
+// Relays connections between two other hosts, neither of which can connect to the other.
 //
 // Theory of operation
 //
 //   caller ──first flight──▶ this node's port ──"a call waits"──▶ callee's node ──▶ callee
 //      ▲                          ▲                                                   │
-//      └──── sealed bytes ────▶ Splicer ◀──── a connection with that number ──────────┘
+//      └─── encrypted bytes ──▶ Splicer ◀──── a connection with that number ──────────┘
 //
-//   A host whose port others can't reach tells this one how to recognize first flights for its sidecars. Such a call waits,
-//   unread, until the callee connects with the number that it was told. From then on this process only moves bytes: the
-//   handshake, and all that follows, is between the two.
+//   An unreachable host tells this one how to recognize the first handshake messages for its sidecars. A matching
+//   connection waits, unread, until the callee connects with the number that it was sent. From then on this process
+//   only forwards bytes: the handshake and the session are end to end.
 //
-//   Where this host doesn't reach the callee's either, its neighbours are told of the call. One that does comes for it, as the
-//   callee would, and passes it on. No call goes through more than two.
+//   If this host can't reach the callee's host either, it notifies its neighbours. One that can reach it fetches the
+//   connection as the callee would, and relays it further. A connection passes through at most two relays.
 
 import Glibc
 import Identity
@@ -24,7 +24,7 @@ import SystemIO
 import Transport
 import Workloads
 
-/// On one event loop.
+/// Relays connections between other hosts. Must be used on one event loop.
 final class RelayServer {
     private struct Waiting {
         let socket: Int32
@@ -32,9 +32,9 @@ final class RelayServer {
     }
 
     private var callees: [TopicTable.Neighbour: [RelayedCallee]] = [:]
-    /// Callees on hosts that only neighbours may reach.
+    /// The callees on hosts that this node can reach only through its neighbours.
     private var further: [RelayedCallee] = []
-    /// Calls that this host is on its way to fetch.
+    /// The number of connections that this host is currently fetching from other relays.
     private var fetching = 0
     private var waiting: [CallNumber: Waiting] = [:]
     private var splicer: Splicer?
@@ -45,10 +45,12 @@ final class RelayServer {
     private let changed: () -> Void
     private let tell: (ReachMessage, TopicTable.Neighbour) -> Void
 
+    /// Creates a relay server.
+    ///
     /// - Parameters:
-    ///   - capacity: calls that wait, or go on, at once.
-    ///   - changed: called when the set of valid first flights changes.
-    ///   - tell: says something to a neighbour.
+    ///   - capacity: the maximum number of waiting and active connections.
+    ///   - changed: called when the set of keys for valid first handshake messages changes.
+    ///   - tell: sends a message to a neighbour.
     init(
         logger: Logger, capacity: Int = Limits.relayedCallsMaximum, on eventLoop: any EventLoop,
         changed: @escaping () -> Void, tell: @escaping (ReachMessage, TopicTable.Neighbour) -> Void
@@ -60,7 +62,7 @@ final class RelayServer {
         self.tell = tell
     }
 
-    /// Connections that go through this host.
+    /// The number of connections being relayed through this host.
     var count: Int { splicer?.count ?? 0 }
 
     func use(_ relaying: NodeConfiguration.Relaying) {
@@ -68,12 +70,12 @@ final class RelayServer {
         self.relaying = relaying
         if case .limited(let rate) = relaying { splicer?.limit(to: rate) } else { splicer?.limit(to: nil) }
         guard (was == .off) != (relaying == .off) else { return }
-        // Open calls go on.
+        // Notify the neighbours that relaying was turned on or off. Connections that are already relayed continue.
         for neighbour in callees.keys { tell(.relays(relaying != .off), neighbour) }
         changed()
     }
 
-    /// A neighbour's sidecars may be called through this host.
+    /// Registers sidecars of a neighbour that may be called through this host. If `isAll` is true, they replace its earlier ones.
     func take(_ new: [RelayedCallee], isAll: Bool, of neighbour: TopicTable.Neighbour) {
         var known = isAll ? [] : callees[neighbour] ?? []
         known.removeAll { new.contains($0) }
@@ -86,7 +88,7 @@ final class RelayServer {
         if callees.removeValue(forKey: neighbour)?.isEmpty == false { changed() }
     }
 
-    /// These are all callees of hosts that only neighbours may reach.
+    /// Replaces the list of callees on hosts that this node can reach only through its neighbours.
     func hear(_ further: [RelayedCallee]) {
         guard further != self.further else { return }
         self.further = further
@@ -100,9 +102,10 @@ final class RelayServer {
         }
     }
 
-    // MARK: Calls
+    // MARK: Relaying connections
 
-    /// A connection whose first flight is for somebody on another host; it is still unread.
+    /// Relays a connection whose first handshake message, still unread, is for a sidecar on another host. Aborts it if no callee
+    /// matches.
     func pass(_ socket: Int32, _ flight: FirstFlight) {
         func callee(among callees: [RelayedCallee]) -> InstanceID? {
             callees.first {
@@ -117,7 +120,7 @@ final class RelayServer {
         hold(socket, for: callee, tell: Array(callees.keys))
     }
 
-    /// Holds a call until its callee connects, or a host that passes it on.
+    /// Holds a connection until its callee, or a second relay, connects to fetch it.
     private func hold(_ socket: Int32, for callee: InstanceID, tell neighbours: [TopicTable.Neighbour]) {
         guard waiting.count + count < capacity, let number = CallNumber(HostCredential.random(16)) else {
             logger.notice("relay is full: \(capacity) connections")
@@ -132,9 +135,9 @@ final class RelayServer {
         for neighbour in neighbours { tell(.waits(number, for: callee), neighbour) }
     }
 
-    /// A call for a neighbour's callee waits at another neighbour, at `endpoint`.
+    /// Fetches a connection that waits at the relay `endpoint` for a callee on a neighbouring host, and relays it further.
     ///
-    /// - Parameter flight: by which that one knows who comes.
+    /// - Parameter flight: the first message to send, which identifies the waiting connection to that relay.
     func fetch(_ callee: InstanceID, at endpoint: Endpoint, by flight: [UInt8]) {
         let neighbour = callees.first { $0.value.contains { $0.instance == callee } }?.key
         guard relaying != .off, fetching < Limits.fetchedCallsMaximum, let neighbour else { return }
@@ -152,10 +155,10 @@ final class RelayServer {
         } catch { logger.error("cannot accept a connection through another host's relay: \(error)") }
     }
 
-    /// Blocks. Nil where nobody answers there.
+    /// Connects to `endpoint` and sends `flight`, blocking the calling thread. Returns nil on failure or timeout.
     private static func connect(to endpoint: Endpoint, saying flight: [UInt8]) -> Int32? {
         guard let socket = Socket.connected(to: endpoint, isBlocking: false) else { return nil }
-        // The first bytes of a connection always find room.
+        // The send doesn't need a retry, because a new connection's buffer always has room.
         guard
             Poll.wait(for: .output(socket), milliseconds: Int(Limits.callBackDuration.milliseconds / 2))
                 == .ready,
@@ -167,9 +170,9 @@ final class RelayServer {
         return socket
     }
 
-    /// The callee has come for a call.
+    /// Joins the callee's connection to the waiting connection with this number.
     ///
-    /// - Returns: false where none with this number waits.
+    /// - Returns: false if no such connection is waiting.
     func join(_ socket: Int32, _ number: CallNumber) -> Bool {
         guard let call = waiting.removeValue(forKey: number) else { return false }
         call.until.cancel()
@@ -190,10 +193,10 @@ final class RelayServer {
 }
 
 extension Limits {
-    /// Calls between other hosts that a host relays at once. Each is a session, which carries many flows.
+    /// The maximum number of connections that a host relays concurrently. Each is a session, which carries many flows.
     static let relayedCallsMaximum = 1_024
-    /// Calls that a host fetches at the same time, each by a thread.
+    /// The maximum number of connections that a host fetches from other relays concurrently. Each uses a thread.
     static let fetchedCallsMaximum = 32
-    /// Keys of one neighbour's sidecars; the newest stay.
+    /// The maximum number of sidecar keys stored per neighbour. The oldest are dropped first.
     static let relayedCalleesMaximum = 2_048
 }

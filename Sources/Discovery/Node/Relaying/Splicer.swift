@@ -1,19 +1,19 @@
-// The thread that moves the bytes of relayed calls: from one socket to another, by way of a pipe, and never into this
-// process's memory.
+// The thread that forwards the bytes of relayed connections with splice(2), from socket to pipe to socket, without copying them
+// into this process.
 //
 // Theory of operation
 //
-//   caller ══ socket ══▶ pipe ══▶ socket ══ callee        and the same the other way
+//   caller ══ socket ══▶ pipe ══▶ socket ══ callee        and likewise in the other direction
 //
-//   A direction moves what it can until neither end gives or takes any more; epoll says when one does again. It has a
-//   pipe only while bytes lie in it, so that connections that say nothing cost two descriptors each. The end of one
-//   half is passed on as such, and whatever else ends one connection resets the other.
+//   Each direction forwards data until both of its sockets would block, and epoll reports when it can continue. It
+//   holds a pipe only while the pipe contains data, so an idle connection costs just two descriptors. A half-close is
+//   forwarded as a half-close, and any other failure of one connection resets the other.
 //
-//   A turn costs as much as many bytes do. So while much comes in small pieces, these are gathered for two milliseconds;
-//   what says little is passed on at once.
+//   Each loop iteration costs as much as forwarding many bytes. If a lot of data arrives in small pieces, they are
+//   therefore batched for two milliseconds. Light traffic is forwarded immediately.
 //
-//   A limited rate is shared by all: what is moved is taken from an allowance that fills as time passes, and while it
-//   is empty nobody is served.
+//   A rate limit is shared by all connections. Forwarded bytes are deducted from an allowance that refills over time,
+//   and no connection is served while it is empty.
 
 import CLinuxShims
 import Glibc
@@ -22,7 +22,8 @@ import SidecarProtocol
 import SystemIO
 import Transport
 
-/// `@unchecked Sendable`: what several threads see is used with the lock held.
+/// Forwards the bytes of relayed connections on its own thread. `@unchecked Sendable` is safe because `lock` protects all state
+/// shared between threads.
 final class Splicer: @unchecked Sendable {
     private let lock = ThreadLock()
     private let wake: Int32
@@ -50,16 +51,18 @@ final class Splicer: @unchecked Sendable {
         }
     }
 
-    /// Connections that are open, those included that are about to be.
+    /// The number of relayed connections, including those that the thread hasn't picked up yet.
     var count: Int { lock.withLock { open + joining.count } }
 
-    /// Passes on between two connected sockets that don't block, until one ends. Both are the callee's from now on.
+    /// Starts forwarding bytes between two connected, non-blocking sockets, and takes ownership of both.
     func join(_ first: Int32, _ second: Int32) {
         lock.withLock { joining.append((first, second)) }
         rouse()
     }
 
-    /// - Parameter rate: bytes a second of all together; nil: as fast as it goes.
+    /// Sets the combined rate limit of all relayed connections.
+    ///
+    /// - Parameter rate: the limit in bytes per second, or nil for no limit.
     func limit(to rate: UInt64?) {
         lock.withLock { self.rate = rate }
         rouse()
@@ -102,14 +105,15 @@ private struct SplicerLoop {
     private let wake: Int32
     private var pairs: [Int32: Pair] = [:]
     private var pipes: [(out: Int32, in: Int32)] = []
-    /// Pairs that had more to move when their turn was over.
+    /// The sockets that still had data to forward when their turn ended.
     private var ready: [Int32] = []
     private var events = [mesh_readiness](repeating: mesh_readiness(), count: 64)
-    /// The rate allowance of all calls, since `filledAt`; may be negative.
+    /// The number of bytes that the rate limit still allows for all connections together. Last refilled at `filledAt`, and may be
+    /// negative.
     private var allowance: Int64 = 0
     private var filledAt = MonotonicTime.current()
     var rate: UInt64?
-    /// Bytes moved in the last turn, and lately.
+    /// The number of bytes forwarded in the last loop iteration, and a decaying total of recent iterations.
     private var moved = 0
     private var lately = 0
     private var latelySince = MonotonicTime.current()
@@ -118,12 +122,12 @@ private struct SplicerLoop {
     /// EPOLLIN, EPOLLOUT, EPOLLRDHUP and EPOLLET.
     private static let all: UInt32 = 1 | 4 | 0x2000 | 1 << 31
     private static let pipeBytes = 256 << 10
-    /// Bytes that one direction moves in its turn.
+    /// The number of bytes that one direction may forward before yielding to others.
     private static let turnBytes = 1 << 20
     private static let pipesKept = 32
-    /// So many bytes in 10 ms count as streaming.
+    /// The number of bytes within 10 ms from which traffic counts as streaming.
     private static let streamBytes = 32 << 10
-    /// Less is a small piece.
+    /// The number of bytes per loop iteration below which streaming traffic is batched.
     private static let pieceBytes = 48 << 10
     private static let gatheringMicroseconds: UInt32 = 2_000
 
@@ -173,7 +177,7 @@ private struct SplicerLoop {
         if isLittle, ready.isEmpty, lately >= Self.streamBytes { usleep(Self.gatheringMicroseconds) }
     }
 
-    /// Milliseconds until there is something to do without being told.
+    /// The epoll timeout in milliseconds: the time until work is due without a new event, or -1 if there is none.
     private var wait: Int32 {
         if ready.isEmpty { return -1 }
         return rate != nil && allowance <= 0 ? 10 : 0
@@ -183,7 +187,7 @@ private struct SplicerLoop {
         guard let rate else { return }
         let now = MonotonicTime.current()
         let more = Double((now - filledAt).nanoseconds) * Double(rate) / 1e9
-        // A tenth of a second's worth may be used at once.
+        // Cap the allowance at a tenth of a second's worth, which limits bursts.
         allowance = min(allowance + Int64(more), Int64(rate / 10))
         filledAt = now
     }
@@ -194,7 +198,7 @@ private struct SplicerLoop {
             if !ready.contains(socket) { ready.append(socket) }
             return
         }
-        // The other way only where bytes wait for this socket to take them.
+        // Serve the opposite direction only if it has bytes waiting to be written to this socket.
         for direction in pair.directions
         where !direction.isOver && (direction.from == socket || direction.held > 0) {
             switch move(direction) {

@@ -1,12 +1,12 @@
-// This host's search for the others of its domain in the DHT, and its own announcement there.
+// Searches the DHT for the other hosts of this domain, and announces this host there.
 //
 // Theory of operation
 //
-//   SearchPlan ── when ──▶ order ──▶ mesh-node rendezvous ──▶ report ──▶ FoundEndpoints ── a few at once ──▶ Neighbourhood
+//   SearchPlan ── when ──▶ command ──▶ mesh-node rendezvous ──▶ report ──▶ FoundEndpoints ── a few at a time ──▶ Neighbourhood
 //
-//   The names of `bootstrap` are looked up by the node, which may ask the resolver, before each search as long as no node
-//   of the table is known; those that have answered are kept on the disk. What is found is taken only while a host is
-//   missing: else those who leave addresses there would be dialled all the time.
+//   While no DHT node is known, the node, which may use the resolver, looks up the `bootstrap` names before each search.
+//   DHT nodes that have responded are saved to disk. Results are used only while a host is missing, because anyone
+//   who publishes addresses there would otherwise be dialled constantly.
 
 import Glibc
 import Identity
@@ -21,12 +21,12 @@ import SystemIO
 import Transport
 import Workloads
 
-/// On one event loop.
+/// Discovers the domain's other hosts through the DHT. Must be used on one event loop.
 final class InternetSearch {
-    /// The facts at the moment when a search begins.
+    /// The inputs of a search, read when it begins.
     struct Facts {
         var key: DiscoveryKey
-        /// Nil where other hosts can't connect to this one.
+        /// The port to announce, or nil if other hosts can't connect to this one.
         var port: UInt16?
     }
 
@@ -35,16 +35,16 @@ final class InternetSearch {
     private let eventLoop: any EventLoop
     private let logger: Logger
     private let facts: () -> Facts?
-    /// Called when the wanted endpoints change.
+    /// Called when the set of discovered endpoints that should be dialled changes.
     private let changed: () -> Void
     private var bootstrap: [String]
     private var process: RendezvousProcess?
     private var plan = SearchPlan(at: MonotonicTime.current())
     private var isMissing = false
-    /// The open lookups of the current search.
+    /// The DHT keys whose lookups in the current search haven't finished.
     private var open: [DHTKey: Bool] = [:]
     private var outcome = DHTNode.Outcome()
-    /// DHT nodes from which a restarted process begins.
+    /// The known DHT nodes with which the next search starts, also in a restarted process.
     private var known: [DHTEndpoint]
     private let file: TableNodesFile
     private var met: Set<String> = []
@@ -79,7 +79,7 @@ final class InternetSearch {
         process = nil
     }
 
-    // MARK: What the node sees
+    // MARK: Events from the node
 
     func note(isMissing: Bool) {
         guard isMissing != self.isMissing else { return }
@@ -88,7 +88,7 @@ final class InternetSearch {
         schedule()
     }
 
-    /// Called when this host's addresses have changed.
+    /// Brings the next search forward. Called when this host's addresses have changed.
     func hasten() {
         plan.hasten(at: MonotonicTime.current())
         schedule()
@@ -113,7 +113,7 @@ final class InternetSearch {
         schedule()
     }
 
-    // MARK: Time
+    // MARK: Timers
 
     private func schedule() {
         timer?.cancel()
@@ -189,7 +189,7 @@ final class InternetSearch {
             schedule()
         case .ended(let key, let part):
             guard open.removeValue(forKey: key) != nil else { return }
-            // Both searches ask many of the same nodes.
+            // Take the maximum instead of the sum, because both lookups query many of the same DHT nodes.
             outcome.answered = max(outcome.answered, part.answered)
             outcome.kept += part.kept
             if open.isEmpty { end() }
@@ -226,7 +226,7 @@ final class InternetSearch {
         schedule()
     }
 
-    /// Waits for the resolver.
+    /// Resolves `host:port` names to endpoints, blocking the calling thread.
     private static func resolve(_ names: [String]) -> [Endpoint] {
         names.flatMap { name -> [Endpoint] in
             guard let (host, port) = try? ConfigurationGrammar.hostAndPort(name, fix: "") else { return [] }
@@ -236,7 +236,7 @@ final class InternetSearch {
 }
 
 extension Neighbours {
-    /// Begins, goes on or ends, as the config or the domain's policy says.
+    /// Starts, updates or stops internet discovery according to the config and the domain's policy.
     func searchInternet() {
         guard hasBegun else { return }
         guard configuration.discovers(by: .internet) || delegate.isSearchedOnInternet else {

@@ -1,5 +1,5 @@
-// The confinement of the DHT's process once it hears from outsiders: it can neither open a file or socket, nor start a thread or
-// program.
+// The sandbox of the DHT process, which is entered before it receives outside traffic. The process can't open files or sockets,
+// or start threads or programs.
 
 import CLinuxShims
 import Glibc

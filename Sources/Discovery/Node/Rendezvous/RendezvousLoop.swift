@@ -1,5 +1,5 @@
-// The loop of `mesh-node rendezvous`: it carries datagrams between its sockets and the core, and orders and reports between
-// the core and the node.
+// The event loop of `mesh-node rendezvous`. It passes datagrams between the UDP sockets and the DHT logic, and commands and
+// reports between that logic and the node.
 
 import Glibc
 import Identity
@@ -11,7 +11,7 @@ import Transport
 struct RendezvousLoop {
     private let sockets: [(descriptor: Int32, isIPv4: Bool)]
     private var worker: RendezvousWorker
-    /// Bytes of an incomplete order from the channel.
+    /// The received bytes of an incomplete command from the node.
     private var pending: [UInt8] = []
     private var buffer = [UInt8](repeating: 0, count: 16 << 10)
 
@@ -34,14 +34,14 @@ struct RendezvousLoop {
         }
     }
 
-    /// - Returns: false after a signal.
+    /// Waits for input or the worker's next deadline. Returns false if the wait was interrupted by a signal or failed.
     private mutating func wait(_ waited: inout [Poll.Source]) -> Bool {
         let duration = worker.nextDeadline.map { ($0 - MonotonicTime.current()).milliseconds + 1 }
         let outcome = Poll.wait(for: &waited, milliseconds: duration.map { Int(clamping: $0) } ?? -1)
         return outcome == .ready || outcome == .timedOut
     }
 
-    /// - Returns: false where the node has ended, or isn't understood.
+    /// Reads and executes commands from the node. Returns false if the node has closed the channel or sent an invalid command.
     private mutating func takeOrders(using numbers: inout some RandomNumberGenerator) -> Bool {
         let count = recv(RendezvousProcess.channel, &buffer, buffer.count, Int32(MSG_DONTWAIT))
         guard count > 0 else { return count < 0 && (errno == EAGAIN || errno == EINTR) }
@@ -78,7 +78,7 @@ struct RendezvousLoop {
     }
 
     private func tell(_ body: [UInt8]) {
-        // After a failure, the next wait sees the end of the channel.
+        // Errors are ignored, because the next wait detects the closed channel.
         try? FramedStream(descriptor: RendezvousProcess.channel).write(body)
     }
 }

@@ -1,4 +1,4 @@
-// Starts `mesh-node rendezvous`, with a channel to it and the sockets that it talks by, and waits for its end.
+// Starts the DHT process `mesh-node rendezvous` with a control channel and its UDP sockets, and waits for it to exit.
 
 import Glibc
 import Identity
@@ -9,11 +9,11 @@ import Rendezvous
 import SystemIO
 import Transport
 
-/// On one event loop. It ends when its channel does.
+/// A handle to the DHT child process, which exits when its channel closes. Must be used on one event loop.
 final class RendezvousProcess {
-    /// Where the process finds the channel; its UDP sockets follow.
+    /// The descriptor number of the control channel in the child process. Its UDP sockets follow.
     static let channel: Int32 = NodePart.firstDescriptor
-    /// The longest message names 64 endpoints.
+    /// The maximum size of a control message. The longest one lists 64 endpoints.
     static let frameBytesMaximum = 4_096
 
     private let eventLoop: any EventLoop
@@ -23,7 +23,9 @@ final class RendezvousProcess {
     private var waiting: [ByteBuffer] = []
     private var isEnding = false
 
-    /// - Parameter ended: called unless `end` was, with the reason.
+    /// Starts the child process.
+    ///
+    /// - Parameter ended: called with the reason when the process exits, unless `end` was called.
     init(
         on eventLoop: any EventLoop, report: @escaping (RendezvousReport) -> Void,
         ended: @escaping (String) -> Void
@@ -56,9 +58,10 @@ final class RendezvousProcess {
         connection?.close(promise: nil)
     }
 
-    // MARK: The start
+    // MARK: Startup
 
-    /// On any port: nobody outside needs to know it. Nil where the kernel lacks the family.
+    /// Opens a UDP socket, on an arbitrary port because no outsider needs to know it. Returns nil on failure, such as an
+    /// unsupported address family.
     private static func open(_ endpoint: Endpoint) -> Int32? {
         Socket.bound(to: endpoint, .datagrams, isBlocking: true) {
             if endpoint.address.isV6 { Socket.set(.ipv6Only, on: $0) }
@@ -88,7 +91,8 @@ final class RendezvousProcess {
             }
     }
 
-    /// The child isn't killed, which this process has no right to do: without a channel it ends by itself.
+    /// Polls until the child has exited, and reaps it. The node's sandbox forbids killing the child, which exits by itself once
+    /// its channel is closed.
     private func wait(for processID: pid_t) {
         connection = nil
         if let status = ChildProcess.reapIfEnded(processID) {

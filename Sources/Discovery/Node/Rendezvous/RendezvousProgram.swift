@@ -1,5 +1,5 @@
-// `mesh-node rendezvous`: the only process of mesh that talks to outsiders' nodes of the DHT. It holds no key
-// and knows no name: what it looks for are 20 bytes, and what it finds are addresses.
+// `mesh-node rendezvous`: the only mesh process that talks to third-party DHT nodes. It holds no secret keys and knows no names:
+// it looks up opaque 20-byte values, and returns addresses.
 
 import Glibc
 import Primitives
@@ -8,8 +8,8 @@ import SystemIO
 import Transport
 
 enum RendezvousProgram {
-    /// Serves the node's channel, which it has left as descriptor 3, until that ends. The descriptors behind it are bound
-    /// UDP sockets, one for each family of addresses.
+    /// Serves the node's control channel, inherited as descriptor 3, until it closes. The next descriptors are bound UDP sockets,
+    /// one per address family.
     static func run() -> Int32 {
         guard kind(of: RendezvousProcess.channel) == [AF_UNIX, Int32(SOCK_STREAM.rawValue)] else {
             NodeProgram.printError("this process is started by mesh-node and cannot be run directly")
@@ -25,7 +25,7 @@ enum RendezvousProgram {
             NodeProgram.printError("\(error)")
             return NodeProgram.failure
         }
-        // Before the filter of system calls applies: the runtime loads what it needs when it is first used.
+        // Initialize these before the system call filter is installed, because the runtime loads what it needs on first use.
         var numbers = SystemRandomNumberGenerator()
         var loop = RendezvousLoop(sockets, using: &numbers)
         for failure in Confinement.enterAsRendezvous() {

@@ -1,5 +1,5 @@
-// DHT nodes that have answered. The first search after this node's start begins with them, and so needs none of those that
-// `bootstrap` names.
+// The file of DHT nodes that have responded. The first search after a restart begins with them, and so doesn't depend on the
+// `bootstrap` nodes.
 
 import Logging
 import Primitives
@@ -13,7 +13,7 @@ struct TableNodesFile {
     let path: String
     let logger: Logger
 
-    /// - Parameter bootstrap: the names by which they were found; by others there may be another table.
+    /// Returns the saved DHT nodes, or none if they were found through other bootstrap names, which may lead to a different DHT.
     func read(of bootstrap: [String]) -> [DHTEndpoint] {
         do throws(FileError) {
             guard let bytes = try FileBytes.readPrivate(path, limit: Self.byteCountMaximum),
@@ -27,7 +27,7 @@ struct TableNodesFile {
         }
     }
 
-    /// Losing the file costs the next search only a moment.
+    /// Saves the DHT nodes without syncing, because losing the file only delays the next search briefly.
     func keep(_ endpoints: [DHTEndpoint], of bootstrap: [String]) {
         let bytes = CBOR.array([
             .unsigned(Self.schema), .texts(bootstrap), endpoints.item,

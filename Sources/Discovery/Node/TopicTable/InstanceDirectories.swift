@@ -1,10 +1,10 @@
-// Directories of instances whose sidecar and launcher are both gone.
+// Cleanup of the directories of instances whose sidecar and launcher have both exited.
 
 import Primitives
 import Workloads
 
-/// Which directories are watched over, and when one may be removed: its sidecar has ended and not come back,
-/// and its launcher has ended. Only an instance's own directory below this user's is ever removed.
+/// Tracks instance directories, and decides when one may be removed: its sidecar has exited without returning, and its launcher
+/// has exited. Only an instance's own directory under this user's paths is ever removed.
 struct InstanceDirectories {
     private struct Directory {
         var path: String
@@ -17,14 +17,14 @@ struct InstanceDirectories {
 
     init(paths: MeshPaths) { self.paths = paths }
 
-    /// False where the path isn't the instance's: it is left alone then.
+    /// Starts tracking an instance's directory. Returns false, and leaves it alone, if `path` isn't that instance's directory.
     mutating func came(_ instance: InstanceID, _ path: String, launcherLives: Bool) -> Bool {
         guard path == paths.instanceDirectory(instance) else { return false }
         directories[instance] = Directory(path: path, launcherLives: launcherLives)
         return true
     }
 
-    /// - Returns: the directory to be removed now, if it is time.
+    /// Records that an instance's sidecar has exited. Returns its directory if it can now be removed.
     mutating func left(_ instance: InstanceID) -> String? {
         directories[instance]?.hasLeft = true
         return takeIfOver(instance)
@@ -35,7 +35,7 @@ struct InstanceDirectories {
         return takeIfOver(instance)
     }
 
-    /// Whether a launcher's end is waited for, to remove what its sidecar left.
+    /// Whether any directory whose sidecar has exited is waiting for its launcher to exit too.
     var isWaiting: Bool { directories.values.contains { $0.hasLeft } }
 
     private mutating func takeIfOver(_ instance: InstanceID) -> String? {

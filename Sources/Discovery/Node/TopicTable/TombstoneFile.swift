@@ -1,4 +1,5 @@
-// The ends of instances on the disk (SavedMemory has the format). One is added at a time, whatever was before.
+// The append-only file of instances that have exited. `SavedMemory` defines its format. Records are appended one at a time,
+// regardless of the file's size.
 
 import Glibc
 import Identity
@@ -14,17 +15,19 @@ struct TombstoneFile {
 
     init(paths: MeshPaths) { self.paths = paths }
 
-    /// The file that an earlier node has left; nil if there is none.
+    /// Returns the contents of the file that an earlier node process saved, or nil if there is none.
     func read() throws(FileError) -> [UInt8]? {
         try Directory.makePrivate(paths.tombstonesDirectory)
         return try FileBytes.readPrivate(paths.nodeMemoryFile, limit: Limits.nodeMemoryBytesMaximum)
     }
 
-    /// - Parameter all: what is to be known now, this included, for a file that is begun again.
+    /// Appends a record, or rewrites the file if it has grown too large or isn't open.
+    ///
+    /// - Parameter all: returns all current records, including this one, for a rewrite.
     mutating func append(_ record: [UInt8], all: () -> [UInt8]) throws(FileError) {
         guard descriptor >= 0, byteCount < byteCountMaximum else { return try rewrite(all()) }
         let count = record.withUnsafeBytes { write(descriptor, $0.baseAddress, $0.count) }
-        // A record that is only half there would spoil the next one.
+        // Rewrite the file after a partial write, because an incomplete record would corrupt the next one.
         guard count == record.count else { return try rewrite(all()) }
         byteCount += count
     }
@@ -36,7 +39,8 @@ struct TombstoneFile {
         try FileBytes.replace(paths.nodeMemoryFile, with: bytes, isDurable: false)
         descriptor = open(paths.nodeMemoryFile, O_WRONLY | O_APPEND | O_CLOEXEC | O_NOFOLLOW)
         byteCount = bytes.count
-        // So each byte is written twice on average, however many there are.
+        // Let the file double before the next rewrite, so that each byte is written twice on average, regardless of the number of
+        // records.
         byteCountMaximum = 2 * bytes.count + Limits.nodeMemoryBytesAdded
     }
 }

@@ -1,4 +1,4 @@
-// The topics' socket: carries frames to the topic table, and its effects out.
+// The server on the node's topics socket. It passes client messages to the topic table, and performs the table's effects.
 
 import CLinuxShims
 import Glibc
@@ -57,7 +57,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         memory = TombstoneFile(paths: directory.paths)
     }
 
-    /// Serves from now on. A socket that can't be served ends the process.
+    /// Creates the server and starts serving. The process exits if the socket can't be served.
     static func start(
         _ directory: RuntimeDirectory, _ sockets: NodeSockets, watch: ProcessWatch, logger: Logger,
         issuerLog: Int32, on eventLoop: any EventLoop
@@ -81,7 +81,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         self.socket = socket
         handle(.savedZone(ZoneFile.read(directory.paths, logger)))
         let logger = logger
-        // The channel's own descriptor: ours stays, to be asked at the end whether anyone waits.
+        // Give the channel a duplicate, so that our descriptor can still be polled for waiting clients before an idle exit.
         socket.serve(fcntl(sockets.topics, F_DUPFD_CLOEXEC, 0)).whenFailure { error in
             logger.critical("cannot listen on the topics socket: \(error)")
             exit(NodeProgram.failure)
@@ -89,7 +89,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         considerIdleness()
     }
 
-    /// Meets other hosts' nodes, as the node's config file says.
+    /// Applies the node's config file, and connects to other hosts' nodes as it specifies. An invalid file is logged and not applied.
     func meet(_ configuration: NodeConfigurationFile.Outcome) {
         configurationProblem = ""
         switch configuration {
@@ -192,7 +192,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         connections[client] = nil
         logger.debug("process \(connection.peer.processID) is disconnected: \(reason)")
         handle(.disconnected(client))
-        // Where the process can't be watched, its connection's end must stand for its own.
+        // If the client's process can't be watched, treat its disconnection as its exit.
         if !watchedClients.contains(client) { handle(.processEnded(client)) }
     }
 
@@ -221,7 +221,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         }
     }
 
-    // MARK: The table
+    // MARK: Topic table
 
     private func handle(_ input: TopicTable.Input) {
         var effects: [TopicTable.Effect] = []
@@ -250,7 +250,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         case .dismiss(let guest, let reason): neighbours?.dismiss(guest, because: reason)
         case .reload(let client):
             askingForReload.append(client)
-            // To the first thread, which may wait for the compiler.
+            // Signal the main thread to reload, because it may block while the config compiler runs.
             kill(getpid(), SIGHUP)
         case .invite(let client, let secret, let duration, let addresses):
             guard let neighbours, neighbours.isListening else {
@@ -311,7 +311,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
 
     // MARK: Files
 
-    /// Reads the trust bundle when there first is one, and when it has changed.
+    /// Reads the trust bundle when it first appears and whenever it has changed.
     private func refreshTrust() {
         let stamp = DomainFiles.stamp(directory.paths)
         guard stamp != trustStamp || !table.hasTrust else { return }
@@ -334,7 +334,8 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         }
     }
 
-    /// Sidecars get a bundle with their next certificate, and ask for that at once when they hear of other managers.
+    /// Sends clients the trust bundle's sequence number if it has manager statements. Sidecars get a bundle only with a
+    /// certificate, and renew immediately when they learn of other managers.
     private func tellTrust(to clients: Set<TopicTable.Client>) {
         guard let bundle, !bundle.roster.statements.isEmpty else { return }
         for client in clients { perform(.send(client, .trust(sequence: bundle.sequence))) }
@@ -353,7 +354,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
             }
             handle(.saved(memories))
         } catch {
-            // Losing the file revives at most entries that their time to live will end.
+            // Continue without the file. At worst, some exited instances reappear until their announcements expire.
             logger.error("ignoring \(directory.paths.nodeMemoryFile): \(error); starting without saved state")
         }
     }
@@ -365,7 +366,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
             for bytes in try PolicyFiles.read(directory.paths) { handle(.savedPolicy(bytes)) }
             for bytes in try PolicyFiles.readReplaced(directory.paths) { table.recall(replacedPolicy: bytes) }
         } catch {
-            // Sidecars whose certificates name the policy let nothing pass; a neighbour may tell of it again.
+            // Continue without the policy. Sidecars whose certificates require it block all traffic, and a neighbour may send it again.
             logger.error("\(error)")
         }
     }
@@ -381,7 +382,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         } catch { logger.error("\(error)") }
     }
 
-    /// If the file is lost, the next connection makes up for it.
+    /// Saves the known hosts without syncing, because the next connection restores the list if the file is lost.
     private func persist(hosts bytes: [UInt8]) {
         let path = directory.paths.knownHostsFile
         do throws(FileError) {
@@ -392,7 +393,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
     }
 
     private func persistPolicies() {
-        // A policy that was just read is on the disk already.
+        // Don't save a policy that is being restored, because it is already on disk.
         if isRestoringPolicy { return }
         let isRetry = policyRetry != nil
         policyRetry?.cancel()
@@ -402,13 +403,13 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
             notice.send()
             try PolicyFiles.keep(replaced: table.replacedPolicies.map(\.encoded), directory.paths)
         } catch {
-            // The issuer and the runner know revocations from these files alone.
+            // Keep retrying, because the issuer and the runner learn of revocations only from these files.
             if !isRetry { logger.error("cannot save the policy yet: \(error); retrying every 2 s") }
             policyRetry = eventLoop.assumeIsolated().scheduleTask(in: .seconds(2)) { self.persistPolicies() }
         }
         neighbours?.part(from: table.revokedIssuers)
         neighbours?.searchInternet()
-        // A takeover may stand now.
+        // Reevaluate the manager statements, because a takeover may be acceptable under the new policy.
         neighbours?.learnSoon()
     }
 
@@ -430,7 +431,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
                 watched[token] = .launcher(instance)
                 isWatched = true
             } else if problem != .hasEnded {
-                // Perhaps it lives. Its directory is its own to remove, or a later launch's.
+                // The launcher may still be running, so leave its directory for it or a later launch to remove.
                 return logger.warning("launcher \(launcher) \(problem)")
             }
         }
@@ -448,9 +449,9 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         }
     }
 
-    // MARK: The end
+    // MARK: Exiting
 
-    /// Ends the process once nobody has needed it for a while.
+    /// Schedules the process's exit while the node is idle, and cancels it otherwise.
     private func considerIdleness() {
         let isIdle =
             table.isIdle && connections.isEmpty && !directories.isWaiting && neighbours?.areWanted != true
@@ -478,7 +479,8 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         exit(0)
     }
 
-    /// Ends a node that no client can find any more. Its unit or the next sidecar starts another, and two never run for long.
+    /// Exits if the node's lock or socket files were removed, because clients can no longer find it. Its systemd unit or the next
+    /// sidecar starts a new node, so two never run for long.
     func checkDirectory() {
         guard !directory.isComplete else { return }
         stop("its files in \(directory.paths.nodeDirectory) were removed", exitCode: NodeProgram.failure)
