@@ -1,89 +1,99 @@
-// The spec of one workload, as `mesh apply` read it: its config, and the conditions of its start.
+// The spec of one workload, as `mesh apply` read it: its config, and the conditions for starting it.
 
 import Identity
 import Primitives
 
 package struct WorkloadSpec: Hashable, Sendable {
-    /// After which ends the program is started again.
+    /// The policy for restarting the program after it exits.
     package enum Restart: String, Sendable {
         case always
-        /// Not after exit code 0, nor after a signal that asks a program to end.
+        /// Restart unless the program exited with code 0, or was terminated by a signal that asks it to stop.
         case onFailure = "on-failure"
         case never
     }
 
     package var workload: WorkloadName
-    /// A config file for mesh-launch, byte for byte.
+    /// The exact contents of the config file for mesh-launch.
     package var configuration: [UInt8]
-    /// The file that this was read from.
+    /// The file that the spec was read from.
     package var source: String
-    /// The directory that the program begins in.
+    /// The program's initial working directory.
     package var directory: String
-    /// `NAME=value`: variables that the source sets.
+    /// The environment variables that the source file sets, each as `NAME=value`.
     package var environment: [String] = []
-    /// Variables from where the spec was applied: `PATH`, the language. A change of them alone restarts nothing.
+    /// Variables inherited from the environment in which the spec was applied, such as `PATH` and the locale. Changing only these
+    /// causes no restart.
     package var inheritedEnvironment: [String] = []
     package var restart = Restart.always
-    /// How long the program may take to end once it is asked to.
+    /// How long the program may take to exit after it is asked to stop.
     package var stopTimeout = Limits.endingDuration
     @Boxed package var preparation = Preparation()
-    /// Whether its output has a log though its config names none.
+    /// Whether the program's output is logged even though its config doesn't request a log.
     package var keepsLog = false
     @Boxed package var health: HealthCheck?
-    /// The networks of a compose file's service. Only `mesh apply` reads them, and they are no part of its version.
+    /// The networks of a compose service. Only `mesh apply` reads them, and they aren't part of the spec's version.
     package var networks: [NetworkMembership] = []
     /// The conditions on other workloads that must hold before this one starts.
     package var needs: [Need] = []
-    /// When the workload is started. Without a schedule it is kept running.
+    /// The schedule on which the workload is started. Without one, it runs continuously.
     @Boxed package var schedule = Schedule()
-    /// When callers are to find it.
+    /// The condition under which callers can reach the workload.
     @Boxed package var readiness: Readiness?
-    /// The checks of each program that has its own.
+    /// The health and readiness checks of the programs that have their own.
     package var checks: [ProgramChecks] = []
-    /// How many instances there are, and where.
+    /// The number of instances, and the hosts on which they may run.
     @Boxed package var placement = PlacementSettings()
-    /// The volumes that hold it on its home, as `NAMESPACE/NAME`: named ones, and those that stand for other mounts with data.
+    /// The volumes that tie the workload to its home host, as `NAMESPACE/NAME`: named volumes, and those that back other mounts
+    /// with data.
     package var volumes: [String] = []
-    /// The mounts whose roles its config doesn't tell (`Mount.isStated`). They are no part of its version.
+    /// The mounts whose roles can't be derived from the config (`Mount.isStated`). They aren't part of the spec's version.
     package var mounts: [Mount] = []
-    /// Programs of the host's that it runs, as it names them.
+    /// The host programs that the workload runs, as its config names them.
     package var programs: [String] = []
-    /// Files, directories and devices that its host has to have. Earlier releases take a CDI name for a file, and so refuse it.
+    /// The files, directories and devices that the workload's host must have. Earlier releases treat a CDI device name as a file,
+    /// and so reject the workload.
     package var paths: [String] = []
     package var hasHTTPPorts: Bool = false
     /// `hasHTTPPorts` is encoded as this impossible path, so that hosts of earlier releases decline the workload and say why.
     package static let httpPortsPath: String = "/dev/null/support for http ports (needs mesh upgrade)"
-    /// See `WorkloadConfiguration.needsWideSyntax`. It is encoded in the same way.
+    /// See `WorkloadConfiguration.needsWideSyntax`. Like `hasHTTPPorts`, it is encoded as an impossible required path.
     package var needsWideSyntax: Bool = false
     package static let wideSyntaxPath: String =
         "/dev/null/support for balance, wildcard segments and extension methods (needs mesh upgrade)"
-    /// Volumes that are one small file, and travel with the spec.
+    /// The small files, such as secrets, that are embedded in the spec and mounted as volumes.
     package var files: [CarriedFile] = []
-    /// The config in its canonical form, which spares the host that runs it a process; empty where it is to be made there.
+    /// The config in its canonical form, which saves the running host from starting a process to compile it; empty if that host
+    /// must compile it.
     package var compiled: [UInt8] = []
-    /// See `launchVersion`; nil in specs of earlier releases.
+    /// The stored value of `launchVersion`; nil in specs of earlier releases.
     package var statedLaunchVersion: UInt64?
-    /// False for a workload that an earlier release applied first: it keeps the original range on every host. No part of its version.
+    /// Whether the workload uses a private address range. False if an earlier release first applied it, so that it keeps the
+    /// original range on every host. Not part of the spec's version.
     package var hasPrivateAddresses = false
-    /// The ports that each host's gateway opens for it. They stand beside the config, and are no part of its version.
+    /// The ports that each host's gateway opens for the workload. They are stored outside the config, and aren't part of the
+    /// spec's version.
     package var published: [Publication] = []
-    /// `NAME=value`, for the Docker API; empty in projects that have none. They are no part of its version either.
+    /// The labels for mesh's Docker API, each as `NAME=value`; empty in projects that don't use that API. They aren't part of the
+    /// spec's version.
     package var labels: [String] = []
-    /// Settings of its file that have no effect, for `mesh check`. They are no part of its version either.
+    /// The settings in the source file that have no effect, for `mesh check`. They aren't part of the spec's version.
     package var ignoredSettings: [ConfigurationError] = []
-    /// Like the three that follow, it is no part of the version.
+    /// The settings for running as a job. This property and the next three aren't part of the spec's version.
     package var job = JobSettings()
-    /// Nil in specs of earlier releases.
+    /// The archive of the files that were applied; nil in specs of earlier releases.
     package var appliedSource: AppliedSource?
-    /// By the images' full names. Images that an earlier release has pulled have none.
+    /// The origin of each image, keyed by its full name. Images that an earlier release has pulled have none.
     package var imageOrigins: [String: ImageOrigin] = [:]
-    /// The key `init`, for programs of images. Nil for a service that an earlier release began, which keeps init.
+    /// The config key `init`, for programs in images. Nil for a service that an earlier release created, which keeps running
+    /// under an init.
     package var hasInit: Bool?
-    /// Nil for a plain config, and for a service that an earlier release began. It is no part of the version.
+    /// How instances get their addresses; nil for a plain config, and for a service that an earlier release created. Not part of
+    /// the spec's version.
     package var addressing: InstanceAddressing?
-    /// Nil unless the spec is a compose service's, and in specs of earlier releases. It is no part of the version.
+    /// The compose project that the service belongs to; nil for other workloads, and in specs of earlier releases. Not part of
+    /// the spec's version.
     @Boxed package var composeOrigin: ComposeOrigin?
-    /// The sources of `files`. They are no part of the version.
+    /// The user's files from which `files` were read. They aren't part of the spec's version.
     package var fileOrigins: [FileOrigin] = []
 
     package var isProcessOne: Bool { hasInit == false }
@@ -133,7 +143,8 @@ extension WorkloadSpec {
         static let imageOrigins: UInt64 = 96
         static let hasInit: UInt64 = 98
         static let addressing: UInt64 = 100
-        /// Positions in `published`, whose lines earlier releases read too.
+        /// The indexes in `published` of the `own-host` ports. They are stored separately, so that earlier releases can still
+        /// read `published`.
         static let ownHostPorts: UInt64 = 102
         static let composeOrigin: UInt64 = 104
         static let fileOrigins: UInt64 = 106

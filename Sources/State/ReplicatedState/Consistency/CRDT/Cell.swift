@@ -1,20 +1,21 @@
-// A value that several replicas may write: a string, a field, a member, a score, an expiry.
+// A CRDT for a value that several replicas may write: a string, a field, a member, a score or an expiry.
 //
 // Theory of operation
 //
-//   A cell holds the values that no change has overwritten (one, or as many as were written concurrently),
-//   each with its dot, and sums. A sum is one replica's: only that replica adds to it, so two states of it
-//   are ordered by its last change, and the later includes the earlier.
+//   A cell holds the values that no change has overwritten (one, or as many as were written concurrently), each with its dot (the
+//   id of its change), and sums of increments. Each sum belongs to one replica, and only that replica adds to it. So two states
+//   of a sum are ordered by its last change, and the later includes the earlier.
 //
-//   A write or a removal takes away everything that its context covers. From a sum that has grown since, it takes only the part
-//   that it had seen (`floor`); hence ZADD 4.1, then ZREM ∥ ZINCRBY 2 leaves 2. A fully removed sum is hollow: invisible, but
-//   kept until its replica knows of the removal and begins a new one, since until then that replica keeps adding to the old sum.
+//   A write or a removal discards everything that its causal context covers. From a sum that has grown since, it discards only
+//   the part that it had seen (`floor`); hence ZADD 4.1, then ZREM concurrent with ZINCRBY 2, leaves 2. A fully removed sum is
+//   hollow: it is invisible, but retained until its replica learns of the removal and begins a new sum, because until then that
+//   replica keeps adding to the old one.
 
-/// A type of value that a cell can hold, with the addition of its sums.
+/// A type of value that a CRDT cell can hold, with the arithmetic for its sums of increments.
 protocol CellValue: Hashable, Sendable {
     static func add(_ left: UInt64, _ right: UInt64) -> UInt64
     static func subtract(_ left: UInt64, _ right: UInt64) -> UInt64
-    /// Whether a concurrent value wins whatever the times of the two are; nil: the later one does.
+    /// Returns whether this value wins over a concurrent `other` regardless of their timestamps, or nil if the later one wins.
     func precedes(_ other: Self) -> Bool?
     func combine(into hash: inout StableHash)
 }
@@ -26,13 +27,13 @@ struct Register<Value: CellValue>: Sendable {
 }
 
 struct Sum: Hashable, Sendable {
-    /// The first change of the sum, which names it.
+    /// The dot (id) of the sum's first change, which identifies the sum.
     var start: LocalDot
-    /// The value that is added to; `none`: nothing.
+    /// The dot (id) of the written value that the sum adds to, or `none` if there is no such value.
     var base: LocalDot
     var last: UInt64
     var total: UInt64
-    /// The last change that a removal has seen, and the total then; 0: none has.
+    /// The counter of the last change that a removal has seen, and the total at that change; 0 if nothing was removed.
     var floor: UInt64 = 0
     var floorTotal: UInt64 = 0
 
@@ -41,14 +42,14 @@ struct Sum: Hashable, Sendable {
 
 /// A change's causal context: the changes that its origin had seen.
 struct Context {
-    /// Indexed like the store's replica table.
+    /// The highest seen counter of each replica, indexed like the store's replica table.
     var counters: [UInt64]
     /// The indices of the replica that made the change, and of the replica that applies it.
     var actor: Int
     var own: Int
-    /// The change is this replica's own, and so has seen everything.
+    /// Whether this replica made the change itself, in which case the context covers everything.
     var isLocal = false
-    /// The observed part of each sum that may have grown since, keyed by the sum's start.
+    /// For each sum that may have grown since, the part that the change had observed, keyed by the sum's first change.
     var resets: [LocalDot: (last: UInt64, total: UInt64)] = [:]
 
     func covers(_ dot: LocalDot) -> Bool {
@@ -76,13 +77,13 @@ enum Cell<Value: CellValue>: Sendable {
         }
     }
 
-    /// The cell holds nothing, not even a hollow sum.
+    /// Whether the cell holds nothing, not even an invisible, fully removed sum.
     var isEmpty: Bool {
         if case .many(let parts) = self { return parts.registers.isEmpty && parts.sums.isEmpty }
         return false
     }
 
-    /// The cell is visible to clients.
+    /// Whether the cell is visible to clients.
     var isLive: Bool {
         if case .many(let parts) = self {
             return !parts.registers.isEmpty || parts.sums.contains { !$0.isHollow }
@@ -90,7 +91,7 @@ enum Cell<Value: CellValue>: Sendable {
         return true
     }
 
-    /// The value that is shown, where there is one.
+    /// Returns the concurrently written value that wins and is shown to clients, or nil if the cell has none.
     func winner(_ replicas: ReplicaTable) -> Register<Value>? {
         switch self {
         case .one(let register): return register
@@ -103,7 +104,8 @@ enum Cell<Value: CellValue>: Sendable {
         }
     }
 
-    /// The sums that count: those of the shown value, and those whose value is no more.
+    /// Returns the sums that contribute to the visible value: those that add to the winning value, and those whose base value no
+    /// longer exists.
     func countedSums(_ replicas: ReplicaTable) -> [Sum] {
         guard case .many(let parts) = self, !parts.sums.isEmpty else { return [] }
         let shown = winner(replicas)?.dot ?? .none
@@ -113,7 +115,7 @@ enum Cell<Value: CellValue>: Sendable {
         }
     }
 
-    /// The resets that a removal of this cell must carry for its sums.
+    /// Returns the observed state of each of the cell's sums, which a removal of the cell must carry.
     func resets(_ replicas: ReplicaTable) -> [Reset] {
         guard case .many(let parts) = self else { return [] }
         return parts.sums.map {
@@ -125,7 +127,7 @@ enum Cell<Value: CellValue>: Sendable {
 // MARK: - Changes
 
 extension Cell {
-    /// Takes away what the context covers.
+    /// Removes the values and sums that the causal context covers.
     mutating func remove(_ context: Context) {
         guard case .many(var parts) = self else {
             if case .one(let register) = self, context.covers(register.dot) { self = .many(Parts()) }
@@ -147,12 +149,12 @@ extension Cell {
         self = Cell(parts)
     }
 
-    /// The remainder of a sum after a removal; nil if nothing needs to be kept.
+    /// Returns what remains of a sum after a removal, or nil if nothing needs to be retained.
     private static func reset(_ sum: Sum, _ context: Context) -> Sum? {
         guard context.covers(sum.start) else { return sum }
         var sum = sum
         if context.covers(LocalDot(sum.start.replica, sum.last)) {
-            // If the sum belongs to the actor or to this replica, its owner begins a new sum after this.
+            // Drop the sum if it belongs to the removing replica or to this one, because its owner then begins a new sum.
             let begins = sum.start.replica == context.actor || sum.start.replica == context.own
             return begins ? nil : sum.hollow
         }
@@ -163,7 +165,7 @@ extension Cell {
         return sum
     }
 
-    /// - Parameter dot: of the change.
+    /// Applies an increment to its replica's sum. `dot` is the id of the change.
     mutating func add(_ increment: Increment, base: LocalDot, dot: LocalDot) {
         var parts = parts
         let start = LocalDot(dot.replica, increment.start)
@@ -175,7 +177,7 @@ extension Cell {
         } else {
             var sum = Sum(start: start, base: base, last: dot.counter, total: total)
             if start != dot {
-                // All of it that came before has been removed here.
+                // The sum's earlier increments have been removed on this replica, so exclude them from its value.
                 sum.floor = dot.counter - 1
                 sum.floorTotal = increment.before
             }

@@ -11,7 +11,7 @@ extension ByteString: CellValue {
     init(decimal value: Int64) { self.init(DecimalText.bytes(of: value)) }
 }
 
-/// A set's member, which has no value besides its presence.
+/// The cell value of a set's member, which carries no data besides its presence.
 struct Presence: CellValue {
     static func add(_ left: UInt64, _ right: UInt64) -> UInt64 { left }
     static func subtract(_ left: UInt64, _ right: UInt64) -> UInt64 { left }
@@ -21,7 +21,7 @@ struct Presence: CellValue {
 
 /// A sorted set's score.
 struct Score: CellValue {
-    /// A Double's bit pattern, so that different representations of one score aren't equal.
+    /// The score's bit pattern, so that different representations of the same number don't compare equal.
     var bits: UInt64
 
     var value: Double { Double(bitPattern: bits) }
@@ -36,9 +36,9 @@ struct Score: CellValue {
     func combine(into hash: inout StableHash) { hash.combine(bits) }
 }
 
-/// A key's expiry; the latest wins.
+/// A key's expiry time. Among concurrent values, the latest expiry wins.
 struct Expiry: CellValue {
-    /// Since 1970; `never` is longer than any.
+    /// The expiry time in milliseconds since 1970. `never` is later than any other time.
     var milliseconds: Int64
 
     static let never = Expiry(milliseconds: .max)
@@ -56,10 +56,10 @@ struct Expiry: CellValue {
     func combine(into hash: inout StableHash) { hash.combine(UInt64(bitPattern: milliseconds)) }
 }
 
-// MARK: - What is shown
+// MARK: - Values visible to clients
 
 extension Cell<ByteString> {
-    /// The value, plus the sums if it is an integer or absent. Saturates at 64 bits.
+    /// Returns the visible value: the winning value, plus the sums of increments if it is an integer or absent. Saturates at 64 bits.
     func shown(_ replicas: ReplicaTable) -> ByteString? {
         let winner = winner(replicas)
         let sums = countedSums(replicas)
@@ -75,7 +75,7 @@ extension Cell<ByteString> {
 }
 
 extension Cell<Score> {
-    /// The score and the sums, added in the order of their first changes.
+    /// Returns the visible score: the winning score plus the sums of increments, added in the order of their first changes.
     func shown(_ replicas: ReplicaTable) -> Double? {
         let winner = winner(replicas)
         var sums = countedSums(replicas)
@@ -85,7 +85,7 @@ extension Cell<Score> {
         for sum in sums {
             total += Double(bitPattern: sum.total) - Double(bitPattern: sum.floorTotal)
         }
-        // Infinities that cancel each other out; Redis says zero too.
+        // Infinities that cancel each other out give zero, as in Redis.
         return total.isNaN ? 0 : total
     }
 }

@@ -1,9 +1,9 @@
-/// The cells of a hash, a set or a sorted set, by field or member.
+/// The CRDT cells of a hash, a set or a sorted set, keyed by field or member.
 struct CellCollection<Value: CellValue>: Sendable {
     private(set) var cells: [ByteString: Cell<Value>] = [:]
-    /// The number of invisible cells.
+    /// The number of cells that are invisible to clients.
     private(set) var hollow = 0
-    /// Cells with sums, or with several values.
+    /// The number of cells that have sums of increments, or several concurrent values.
     private(set) var compound = 0
 
     var live: Int { cells.count - hollow }
@@ -11,7 +11,7 @@ struct CellCollection<Value: CellValue>: Sendable {
 
     subscript(name: ByteString) -> Cell<Value>? { cells[name] }
 
-    /// Changes one cell, which is made if there is none, and taken away once it is empty.
+    /// Modifies one cell. The cell is created if it doesn't exist, and removed if it becomes empty.
     mutating func change(_ name: ByteString, _ body: (inout Cell<Value>) -> Void) {
         guard let index = cells.index(forKey: name) else {
             var cell = Cell<Value>.many(.init())
@@ -40,9 +40,9 @@ struct CellCollection<Value: CellValue>: Sendable {
         count(cell, 1)
     }
 
-    /// Removes from every cell the changes that the context covers.
+    /// Removes from every cell the changes that the causal context covers.
     ///
-    /// - Returns: The names of the affected cells, sorted, if `reports`.
+    /// - Returns: the sorted names of the affected cells if `reports` is true; otherwise an empty array.
     mutating func removeAll(_ context: Context, reports: Bool) -> [ByteString] {
         var changed: [ByteString] = []
         let old = cells
@@ -68,7 +68,7 @@ struct CellCollection<Value: CellValue>: Sendable {
 
     var names: [ByteString] { cells.keys.sorted() }
 
-    /// Every cell's sums, for a removal of all.
+    /// Returns the observed state of every cell's sums, which a removal of the whole collection must carry.
     func resets(_ replicas: ReplicaTable) -> [Reset] {
         var resets: [Reset] = []
         for (_, cell) in cells {

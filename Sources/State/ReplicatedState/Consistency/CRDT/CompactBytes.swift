@@ -1,5 +1,5 @@
-// The encoding of deltas, of their logs' messages and of snapshots: unsigned integers in base 128, and bytes
-// behind their length. Each value has one encoding, and the reader refuses every other.
+// The compact encoding of deltas, their gossip messages and snapshots. Unsigned integers are base-128 varints, and byte strings
+// are length-prefixed. Each value has exactly one encoding, and the reader rejects any other.
 
 package enum CompactError: Error, Equatable, Sendable {
     case truncated(at: Int)
@@ -13,7 +13,7 @@ struct CompactWriter {
 
     mutating func byte(_ value: UInt8) { bytes.append(value) }
 
-    /// Base 128, the lowest group first, a set top bit where another follows.
+    /// Writes a base-128 varint: the lowest 7 bits first, with the top bit set if another byte follows.
     mutating func unsigned(_ value: UInt64) {
         var rest = value
         while rest >= 0x80 {
@@ -23,7 +23,7 @@ struct CompactWriter {
         bytes.append(UInt8(truncatingIfNeeded: rest))
     }
 
-    /// Zigzag: small numbers of either sign are short.
+    /// Writes a zigzag-encoded varint, so that small numbers of either sign are short.
     mutating func signed(_ value: Int64) {
         unsigned(UInt64(bitPattern: value << 1 ^ value >> 63))
     }
@@ -65,7 +65,7 @@ struct CompactReader {
         var shift: UInt64 = 0
         while true {
             let next = try byte()
-            // The tenth group holds the one bit that is left.
+            // The tenth byte may hold only the one remaining bit of a 64-bit value.
             guard shift < 63 || next <= 1 else { throw .notCanonical(at: start) }
             value |= UInt64(next & 0x7F) << shift
             if next & 0x80 == 0 {
@@ -89,7 +89,7 @@ struct CompactReader {
         return value
     }
 
-    /// A number of things that follow, each of `least` bytes or more.
+    /// Reads the number of items that follow, and checks that the input can hold that many items of at least `least` bytes each.
     mutating func count(of what: String, least: Int = 1) throws(CompactError) -> Int {
         let count = try unsigned()
         guard count <= UInt64(remaining / max(least, 1)) else { throw .tooLarge(what: what, count: count) }

@@ -1,4 +1,4 @@
-// A key's contents as bytes. Dots are named by the table of the stream's head.
+// The binary encoding of a key's contents. Dots (change ids) refer to replicas by their index in the table in the stream's header.
 
 import Primitives
 
@@ -59,7 +59,7 @@ extension Entry.Contents {
     }
 }
 
-/// How the values of cells are read.
+/// The decoders for each type of cell value.
 private enum StateValues {
     static func string(_ reader: inout CompactReader) throws(CompactError) -> ByteString {
         try reader.string()
@@ -94,7 +94,7 @@ extension CompactReader {
 extension Cell {
     fileprivate func encode(into out: inout CompactWriter, _ value: (Value, inout CompactWriter) -> Void) {
         let parts = parts
-        // Most have one value and no sum: a zero.
+        // Encode the common case, one value and no sums, as a header of zero.
         let head = parts.registers.count == 1 && parts.sums.isEmpty ? 0 : parts.registers.count + 1
         out.unsigned(UInt64(head))
         for register in parts.registers {

@@ -2,21 +2,21 @@
 
 import Primitives
 
-/// The changes `from` to `to` of one replica, each an operation.
+/// The consecutive changes `from` through `to` of one replica, with one operation per change.
 package struct Delta: Hashable, Sendable {
     package static let version: UInt8 = 1
 
     package let origin: ReplicaID
-    /// The counter of the first operation. The first of a replica is 1.
+    /// The counter of the first operation. A replica's counters start at 1.
     package let from: UInt64
     package let time: HybridTime
-    /// The entries of the origin's version vector that have changed since its previous delta. Sorted by replica; the origin
-    /// itself isn't named.
+    /// The entries of the origin's version vector that have changed since its previous delta, sorted by replica. The origin
+    /// itself isn't included.
     package let dependencies: VersionVector
     let operations: [Operation]
-    /// Every replica that the delta names, except its origin. Sorted.
+    /// The sorted replicas that the delta refers to, except its origin.
     let others: [ReplicaID]
-    /// Replicas that the delta names and whose end the origin had seen before. Sorted.
+    /// The sorted replicas that the delta refers to, and whose seal (final change) the origin had already seen.
     let sealed: [ReplicaID]
 
     package var to: UInt64 { from &+ UInt64(operations.count) &- 1 }
@@ -38,7 +38,9 @@ package struct Delta: Hashable, Sendable {
 extension Delta {
     package func encoded() -> [UInt8] { encoded(behind: [], count: 0) }
 
-    /// - Parameter strings: `count` encoded operations that precede the delta's own, and name no replica.
+    /// Encodes the delta with additional operations in front.
+    ///
+    /// - Parameter strings: `count` already encoded operations, which precede the delta's own and refer to no replica.
     func encoded(behind strings: [UInt8], count: Int) -> [UInt8] {
         let table = replicaTable()
         var out = CompactWriter()
@@ -59,7 +61,7 @@ extension Delta {
         return out.bytes
     }
 
-    /// The origin, then every other replica that the delta names, sorted.
+    /// Returns the origin, followed by every other replica that the delta refers to, in sorted order.
     private func replicaTable() -> [ReplicaID] { [origin] + others }
 
     private static func others(
@@ -114,7 +116,7 @@ extension Delta {
         self.init(
             origin: origin, from: from, time: time, dependencies: dependencies, operations: operations
         ) { sealed.contains($0) }
-        // A table with unused replicas would be a second encoding of the same delta.
+        // Reject a table with unused replicas, because that would be a second encoding of the same delta.
         guard replicaTable() == table else { throw .notCanonical(at: 0) }
     }
 }

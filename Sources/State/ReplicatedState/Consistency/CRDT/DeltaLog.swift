@@ -1,9 +1,9 @@
 import Primitives
 
-/// The deltas of each origin that some replica may still lack, encoded, in order and without gaps.
+/// A log of the encoded deltas of each origin replica that some replica may still lack, in order and without gaps.
 ///
-/// Bounded in bytes: past the bound, the largest origin's oldest deltas are dropped, and a replica that lacks them is brought up
-/// to date by reconciliation.
+/// The log's size is bounded. Above the bound, the largest origin's oldest deltas are dropped, and a replica that lacks them is
+/// brought up to date by reconciliation.
 package struct DeltaLog: Sendable {
     package struct Record: Sendable {
         package let from: UInt64
@@ -13,7 +13,7 @@ package struct DeltaLog: Sendable {
 
     private struct Origin {
         var records: [Record] = []
-        /// Records before this one are gone.
+        /// The index of the first retained record. Earlier records have been dropped.
         var head = 0
         var byteCount = 0
     }
@@ -36,7 +36,7 @@ package struct DeltaLog: Sendable {
         while byteCount > bytesMaximum { dropOldest() }
     }
 
-    /// Records of an origin from the one that holds `counter`; nil: it isn't there any more.
+    /// Returns an origin's records, starting with the one that contains `counter`, or nil if that record is no longer in the log.
     func records(of origin: Int, from counter: UInt64) -> ArraySlice<Record>? {
         guard origin < origins.count else { return nil }
         let records = origins[origin].records[origins[origin].head...]
@@ -50,9 +50,9 @@ package struct DeltaLog: Sendable {
         return records[low...]
     }
 
-    /// Drops the deltas that every replica has.
+    /// Drops an origin's deltas up to `counter`, which every replica has.
     ///
-    /// - Parameter least: the amount of the log that is kept regardless.
+    /// - Parameter least: the log size, in bytes of memory, at which dropping stops.
     mutating func drop(of origin: Int, upTo counter: UInt64, leaving least: Int = 0) {
         guard origin < origins.count else { return }
         while weight > least, origins[origin].head < origins[origin].records.count,

@@ -1,7 +1,7 @@
-/// All that a store holds of one key.
+/// Everything that the store holds for one key.
 ///
-/// Most keys are one string that nobody else writes; these are `plain`. The rest is behind a reference, which
-/// is copied when it is changed while a copy of the store (a snapshot) still holds it.
+/// Most keys are a single string without concurrent writes, and are stored inline as `plain`. Other contents are stored behind a
+/// reference, which is copied on write while a copy of the store (a snapshot) still holds it.
 struct Entry: Sendable {
     private enum Storage {
         case nothing
@@ -17,7 +17,8 @@ struct Entry: Sendable {
     var plain: Register<ByteString>? { if case .plain(let register) = storage { register } else { nil } }
     private var box: Box? { if case .boxed(let box) = storage { box } else { nil } }
 
-    /// A key's contents for each type, since replicas may give it several. Only one type is shown.
+    /// A key's contents for each data type, because replicas may concurrently give it several types. Only one type is visible to
+    /// clients.
     struct Contents: Sendable {
         var string: Cell<ByteString>?
         var hash = CellCollection<ByteString>()
@@ -27,12 +28,13 @@ struct Entry: Sendable {
         /// A stream's entries by their ids.
         var entries = CellCollection<ByteString>()
         var expiry: Cell<Expiry>?
-        /// The expiry at which the keyspace removed the key. The replica that set this expiry is to replicate the deletion.
+        /// The expiry at which the keyspace removed the key locally. The replica that set this expiry is responsible for
+        /// replicating the deletion.
         var hiddenAt: Expiry?
     }
 
     private final class Box: @unchecked Sendable {
-        // Written only while one entry refers to it; see `change`.
+        // Mutated only while a single entry refers to the box; see `change`.
         var contents: Contents
         init(_ contents: Contents) { self.contents = contents }
     }
@@ -68,7 +70,7 @@ struct Entry: Sendable {
 
     var isEmpty: Bool { box.map { $0.contents.isEmpty } ?? (plain == nil) }
 
-    /// The type that is shown; nil: there is nothing to show.
+    /// The data type that is visible to clients; nil if the key has no visible contents.
     var kind: ContentKind? { box.map { $0.contents.kind } ?? (plain == nil ? nil : .string) }
 
     var isHidden: Bool { box?.contents.hiddenAt != nil }
@@ -90,7 +92,7 @@ extension Entry.Contents {
             && expiry == nil
     }
 
-    /// Whether the entry holds invisible data, which can go once every replica has seen it.
+    /// Whether the entry holds invisible data, which can be discarded once every replica has seen it.
     var isUnsettled: Bool {
         (string.map { !$0.isLive } ?? false) || hash.hollow > 0 || scores.hollow > 0
             || (expiry != nil && kind == nil)
@@ -108,16 +110,16 @@ extension Entry.Contents {
         kind == nil ? .never : expiry?.winner(replicas)?.value ?? .never
     }
 
-    /// Every sum of the key, for a change that removes them.
+    /// Returns the observed state of all the key's sums, for a change that removes them.
     func resets(_ replicas: ReplicaTable) -> [Reset] {
         (string?.resets(replicas) ?? []) + hash.resets(replicas) + scores.resets(replicas)
     }
 }
 
-// MARK: - Dots
+// MARK: - Dots (change ids)
 
 extension Entry {
-    /// Every dot that it holds, some more than once.
+    /// Calls `body` for every dot (change id) that the entry holds, possibly more than once for the same dot.
     func forEachDot(_ body: (LocalDot) -> Void) {
         if let plain { return body(plain.dot) }
         guard let box else { return }

@@ -1,18 +1,20 @@
 // Applies an operation to a key, and derives the mutations for the keyspace.
 
-/// An operation with all that is known of it.
+/// An operation together with its id, timestamp and causal context.
 struct Change {
     let operation: Operation
     let dot: LocalDot
     let time: HybridTime
     let context: Context
     let replicas: ReplicaTable
-    /// Whether the keyspace needs mutations; it already has local changes.
+    /// Whether applying the change must produce mutations for the keyspace. False for local changes, which the keyspace already has.
     var reports: Bool { !context.isLocal }
 }
 
 extension Entry.Contents {
-    /// - Parameter mutations: receives the mutations that bring the keyspace to the key's new contents.
+    /// Applies a change to the key's contents.
+    ///
+    /// - Parameter mutations: receives the mutations that update the keyspace to the new contents.
     mutating func apply(_ change: Change, _ mutations: inout [Mutation]) {
         guard change.reports else {
             var none: [Mutation] = []
@@ -28,7 +30,7 @@ extension Entry.Contents {
         let after = kind
         let expiry = shownExpiry(change.replicas)
         if let hidden = hiddenAt {
-            // The key stays hidden until its expiry changes.
+            // A locally expired key stays hidden from the keyspace until its expiry changes.
             if after != nil, expiry == hidden { return }
             hiddenAt = nil
         }
@@ -53,7 +55,7 @@ extension Entry.Contents {
         }
     }
 
-    /// Emits all contents of one type, for a keyspace that lacks the key.
+    /// Appends the mutations that create all contents of one type, for a keyspace that lacks the key.
     func show(
         _ kind: ContentKind, of key: ByteString, _ replicas: ReplicaTable, _ mutations: inout [Mutation]
     ) {
@@ -86,7 +88,7 @@ extension Entry.Contents {
     }
 }
 
-// MARK: - By type
+// MARK: - Operations by data type
 
 extension Entry.Contents {
     private mutating func perform(_ change: Change, _ mutations: inout [Mutation]) {
@@ -232,7 +234,7 @@ extension CellCollection {
 }
 
 extension Mutation {
-    /// The type that it changes; nil: the key as a whole.
+    /// The data type that the mutation changes; nil if it applies to the key as a whole.
     var contentKind: ContentKind? {
         switch self {
         case .delete, .expire, .deleteAll, .setExpiry, .large: nil

@@ -7,36 +7,36 @@ enum GossipMessage: Hashable, Sendable {
     static let version: UInt8 = 1
 
     case digest(Digest)
-    /// Encoded deltas.
+    /// A batch of encoded deltas.
     case deltas([[UInt8]])
-    /// A piece of a delta that doesn't fit one message.
+    /// A piece of a delta that doesn't fit in one message.
     case part(Part)
-    /// The sender's current counters for these replicas, and its progress in a delta that arrives in pieces.
+    /// Acknowledges the sender's current counters for these replicas, and its progress in receiving a delta that arrives in pieces.
     case acknowledgement(VersionVector, PartProgress?)
-    /// The sender has seen changes of this replica that its log no longer holds.
+    /// The sender's log no longer holds changes of this origin replica that the recipient needs.
     case truncated(ReplicaID)
-    /// Asks how the receiver's state differs from the sender's in these ranges.
+    /// Asks how the receiver's state differs from the sender's in these key ranges.
     case rangesAsked(session: UInt64, round: UInt64, [RangeQuestion])
     case rangesAnswered(session: UInt64, round: UInt64, [RangeAnswer])
-    /// Requests the stream of the selected ranges of the receiver's state, from this offset on.
+    /// Requests the stream of the selected key ranges of the receiver's state, starting at this offset.
     case stateWanted(session: UInt64, offset: UInt64)
     case statePiece(StatePiece)
-    /// The receiver's digest is refused under this name; if permanent, in every later epoch too.
+    /// The sender rejects the receiver's digests under this replica id. If `isPermanent`, that also applies to its later epochs.
     case refused(ReplicaID, isPermanent: Bool)
 
-    /// The sender's identity and the changes that it has seen.
+    /// A summary of the sender: its identity, and the changes that it has seen.
     struct Digest: Hashable, Sendable {
         var group: StateGroup?
         var replica: ReplicaID
         var version: VersionVector
-        /// The sender wants a digest in return.
+        /// Whether the sender wants a digest in return.
         var wantsAnswer: Bool
         /// The sequence number among the sender's digests.
         var number: UInt64
-        /// See `ReplicatedStore.birth` and `lastSeal`.
+        /// The sender's `ReplicatedStore.birth` and `ReplicatedStore.lastSeal` timestamps.
         var birth: HybridTime
         var lastSeal: HybridTime
-        /// Sorted by replica.
+        /// The replicas that the sender has closed, and the seals (final changes) that it knows, each sorted by replica.
         var closed: [Closing]
         var seals: [Seal]
     }
@@ -59,7 +59,7 @@ enum GossipMessage: Hashable, Sendable {
     struct PartProgress: Hashable, Sendable {
         var origin: ReplicaID
         var from: UInt64
-        /// The number of bytes that have arrived, counted from the start.
+        /// The number of contiguous bytes that have arrived from the start of the delta.
         var offset: UInt64
     }
 }
@@ -71,7 +71,7 @@ extension GossipMessage {
         case refused
     }
 
-    /// Room for what comes before a delta's bytes in `deltas` or a piece's in `part`.
+    /// The number of bytes reserved for the header before the payload of a `deltas` or `part` message.
     static let overhead = 64
 
     func encoded() -> [UInt8] {

@@ -1,29 +1,30 @@
-// How often peers are sent digests and repairs.
+// Rate control for the digests and repairs that peers are sent.
 //
 // Theory of operation
 //
-//   A peer that is only slow looks like one that has lost deltas. If all others then sent it all that it lacks, at each of its
-//   digests, it would fall further behind. So among many peers three at a time relay to it, and the pauses between repairs grow.
+//   A peer that is merely slow looks like one that has lost deltas. If all other replicas then sent it everything that it lacks,
+//   at each of its digests, it would fall further behind. So with many peers, only three at a time relay to it, and the pauses
+//   between repairs grow.
 //
-//   A digest names every replica, so only some peers get one each second. A quiet peer, whose liveness somebody else checks, gets
-//   one when the two differ, and otherwise seldom.
+//   A digest lists every replica, so only some peers get one each second. A quiet peer, whose liveness is checked by other means,
+//   gets one when the two replicas differ, and otherwise rarely.
 
 import Primitives
 
 extension StateGossip {
     struct Pace: Sendable {
         var isQuiet = false
-        /// The last digest that the peer was sent, and the version in its own last one.
+        /// The last digest that the peer was sent, and the version vector in the peer's own last digest.
         var told: GossipMessage.Digest?
         var reported: VersionVector?
-        /// Since when the answer to a digest is awaited.
+        /// The time since which a reply to a digest has been outstanding.
         var askedAt: MonotonicTime?
-        /// When the peer's progress is checked next, and the number of checks in a row that have found none.
+        /// The time of the next check of the peer's progress, and the number of consecutive checks that found none.
         fileprivate var checksAt = MonotonicTime(nanoseconds: 0)
         fileprivate var stalls = 0
     }
 
-    /// The last peer of each kind whose turn it was to be told a digest.
+    /// The round-robin positions for sending digests: the most recently served peer in each category.
     struct Turns: Sendable {
         fileprivate var loud: InstanceID?
         fileprivate var changed: InstanceID?
@@ -31,14 +32,15 @@ extension StateGossip {
         fileprivate var idleRounds = 0
     }
 
-    /// Records a message that isn't gossip, from a peer that is quiet from now on.
+    /// Records a non-gossip message from a peer. The peer counts as quiet from now on, so that its liveness no longer depends on
+    /// digests.
     package mutating func noteQuiet(_ id: InstanceID, at now: MonotonicTime) {
         guard let index = peers.firstIndex(where: { $0.id == id }) else { return }
         peers[index].pace.isQuiet = true
         peers[index].hear(at: now)
     }
 
-    /// The indices of the peers that are sent a digest in this round.
+    /// Advances the round-robin positions, and returns the indices of the peers that are sent a digest in this round.
     mutating func takeTurns(_ digest: GossipMessage.Digest) -> Set<Int> {
         var turns = turns
         defer { self.turns = turns }
@@ -60,7 +62,7 @@ extension StateGossip {
         return chosen
     }
 
-    /// Has deltas sent again, and those of other origins relayed, where the peer lacks them and has made no progress.
+    /// Schedules retransmission of deltas, and relaying of other origins' deltas, if the peer lacks them and has made no progress.
     mutating func repair(
         _ index: Int, of replica: ReplicaID, at version: VersionVector, _ store: ReplicatedStore,
         _ now: MonotonicTime
@@ -90,7 +92,8 @@ extension StateGossip {
         peers[index].pace.checksAt = now + Limits.gossipInterval / 2 * (1 << UInt64(min(stalls, 4)))
     }
 
-    /// Whether this replica is one of the few whose turn it is. All rank the replicas alike, beginning after the peer.
+    /// Returns whether this replica is one of the few whose turn it is to relay to `peer`. All replicas compute the same ranking,
+    /// which starts after the peer.
     private func relays(to peer: ReplicaID, as own: ReplicaID, among direct: Set<ReplicaID>, _ pace: Pace)
         -> Bool
     {
@@ -105,10 +108,11 @@ extension StateGossip.Peer {
 }
 
 extension Limits {
-    /// See `StateGossip.fewPeers`. So many quiet peers that differ are sent a digest in one second.
+    /// The threshold for `StateGossip.fewPeers`. It also limits how many quiet peers with a differing state are sent a digest per
+    /// second.
     static let gossipFewPeers = 4
-    /// The replicas that relay to a peer at a time.
+    /// The number of replicas that relay to one peer at a time.
     static let gossipRelays = 3
-    /// The fewest rounds between two digests to quiet peers that don't differ.
+    /// The minimum number of rounds between two digests to quiet peers whose state doesn't differ.
     static let gossipIdleRounds = 10
 }

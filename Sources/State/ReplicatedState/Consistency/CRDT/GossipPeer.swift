@@ -5,31 +5,31 @@ import Primitives
 extension StateGossip {
     struct Peer: Sendable {
         let id: InstanceID
-        /// The peer's replica, from its first digest.
+        /// The peer's replica id, which is learned from its first digest.
         var replica: ReplicaID?
-        /// When the peer's last message came.
+        /// The time at which the peer's last message arrived.
         var heardAt = MonotonicTime(nanoseconds: 0)
-        /// The number of the peer's last digest.
+        /// The sequence number of the peer's last digest.
         var digestNumber: UInt64 = 0
         /// The changes that the peer has reported having, or has sent itself.
         var known = VersionVector()
         /// The changes that were sent to the peer, or that it already had.
         var sent = VersionVector()
-        /// The peer's version at the last check of its progress.
+        /// The peer's version vector at the last check of its progress.
         var lastDigest: VersionVector?
         var pace = Pace()
-        /// Other origins whose deltas are relayed to the peer.
+        /// The other origin replicas whose deltas are being relayed to the peer.
         var relays: [ReplicaID] = []
         var flights: [Flight] = []
         var inFlight = 0
-        /// How much has been sent of a delta that doesn't fit one message, the next of its origin.
+        /// The progress in sending a delta that doesn't fit in one message. That delta is the next one of its origin.
         var partial: GossipMessage.PartProgress?
-        /// A piece has been acknowledged since the last digest.
+        /// Whether a piece of a large delta has been acknowledged since the last digest.
         var hasProgressed = false
         var assembly = PartAssembly()
-        /// The peer has been told, since its last digest, that the log lacks deltas that it needs.
+        /// Whether the peer has been notified, since its last digest, that the log lacks deltas that it needs.
         var isToldTruncated = false
-        /// The peer last reported that it refuses this replica's messages.
+        /// Whether the peer last reported that it rejects this replica's messages.
         var refuses = false
         var fetch: StateFetch?
         var serve: StateServe?
@@ -37,7 +37,7 @@ extension StateGossip {
         struct Flight: Sendable {
             var origin: ReplicaID
             var to: UInt64
-            /// The end of a piece; nil: the delta is whole.
+            /// The end offset of the piece within its delta; nil if whole deltas were sent.
             var end: UInt64?
             var bytes: Int
         }
@@ -59,12 +59,13 @@ extension StateGossip.Peer {
         }
     }
 
-    /// Whether the peer has made no progress on this origin since its last digest.
+    /// Returns whether the peer has made no progress on this origin's changes since its last digest.
     func stalls(_ origin: ReplicaID) -> Bool {
         lastDigest.map { $0[origin] == known[origin] } ?? false
     }
 
-    /// - Returns: How many origins are sent again from where the peer has stopped.
+    /// Resets the send position of each stalled origin to what the peer has acknowledged. Returns the number of origins that will
+    /// be retransmitted.
     mutating func rewind() -> UInt64 {
         guard let last = lastDigest else { return 0 }
         var again: UInt64 = 0
@@ -102,7 +103,7 @@ extension StateGossip.Peer {
 extension StateGossip {
     /// Sends the local and relayed deltas that the peer lacks, as far as the window allows.
     mutating func pump(_ index: Int, _ store: ReplicatedStore, _ effects: inout [Effect]) {
-        // The peer's version is unknown before its first digest.
+        // Send nothing before the peer's first digest, because its version is unknown until then.
         guard peers[index].lastDigest != nil else { return }
         push(store.replica, index, store, &effects)
         for origin in peers[index].relays {
@@ -189,7 +190,7 @@ extension ReplicatedStore {
     }
 }
 
-/// A delta that comes in pieces, one at a time. Pieces may come in any order within the sender's window.
+/// Reassembles one delta at a time from its pieces. Pieces may arrive in any order within the sender's window.
 struct PartAssembly: Sendable {
     private(set) var bytes: [UInt8] = []
     private var origin: ReplicaID?
@@ -197,7 +198,7 @@ struct PartAssembly: Sendable {
     private var total: UInt64 = 0
     private var waiting: [GossipMessage.Part] = []
 
-    /// - Returns: The whole delta, once its last piece is here.
+    /// Adds a piece. Returns the whole delta once all its pieces have arrived, and nil until then.
     mutating func add(_ part: GossipMessage.Part) -> [UInt8]? {
         if origin != part.origin || from != part.from || total != part.total {
             self = PartAssembly()

@@ -1,4 +1,4 @@
-// Log texts that explain why another replica's messages are refused, and how to fix that.
+// Log messages that explain why another replica's messages are rejected, and how to fix that.
 
 import Primitives
 

@@ -1,8 +1,8 @@
-// State transfer, for a replica that lacks changes which the logs no longer hold.
+// State transfer, for a replica that lacks changes that the delta logs no longer hold.
 //
-// The replica asks which key ranges differ (see StateRanges.swift), and then for an export of those, from an offset on; the peer
-// answers with a window of pieces. A loss shows as a second without progress, and the request is repeated. The import is merged
-// at its end, in one step.
+// The replica asks a peer which key ranges differ (see StateRanges.swift), and then requests an export of those ranges, starting
+// at an offset. The peer answers with a window of pieces. After a second without progress, the replica assumes a loss and repeats
+// the request. The imported state is merged in one step once it is complete.
 
 import Primitives
 
@@ -10,7 +10,7 @@ struct StateFetch: Sendable {
     let session: UInt64
     var comparison: RangeComparison
     @Boxed var state = StateImport()
-    /// The number of bytes received without a gap.
+    /// The number of contiguous bytes received so far.
     var offset: UInt64 = 0
     var asked: UInt64 = 0
     var progressAtTick: UInt64?
@@ -24,9 +24,9 @@ struct StateServe: Sendable {
     let session: UInt64
     let ranges: StateRanges
     var taken: Set<KeyRange> = []
-    /// Created at the first request for the stream.
+    /// The export of the selected key ranges, which is created at the first request for the stream.
     var export: StateExport?
-    /// Pieces that may have to be sent again; the first begins at `offset`.
+    /// The unacknowledged pieces, which may have to be sent again. The first begins at `offset`.
     var pieces: [[UInt8]] = []
     var offset: UInt64 = 0
     var isFinished = false
@@ -37,13 +37,13 @@ extension StateGossip {
     static let windowPieces = 16
     private static let pieceBytes = Limits.gossipMessageBytesMaximum - GossipMessage.overhead
 
-    /// Starts a state transfer, since the peer's log lacks deltas that this replica needs.
+    /// Starts a state transfer, because the peer's log lacks deltas that this replica needs.
     mutating func beginTransfer(
         _ origin: ReplicaID, _ index: Int, _ store: ReplicatedStore, _ now: Now, _ effects: inout [Effect]
     ) {
         if store.hasAll(of: origin) {
-            // All changes of a sealed replica are here, though the version omits them. Unless the peer is told, it reports this
-            // origin again each second, and never the other gaps in its log.
+            // This replica has all changes of the sealed origin, although its version vector omits them. Acknowledge them,
+            // because the peer would otherwise report this origin again each second, and never the other gaps in its log.
             var all = VersionVector()
             all[origin] = LocalDot.counterMaximum
             return send(.acknowledgement(all, nil), index, &effects)
@@ -51,11 +51,11 @@ extension StateGossip {
         fetchState(index, store, now, &effects)
     }
 
-    /// Starts a state transfer from the peer, unless a transfer is running.
+    /// Starts a state transfer from the peer, unless a transfer is already running.
     mutating func fetchState(_ index: Int, _ store: ReplicatedStore, _ now: Now, _ effects: inout [Effect]) {
         guard !peers.contains(where: { $0.fetch != nil }) else { return }
         sessions &+= 1
-        // Sessions from before a restart must not be mistaken for this one.
+        // Include the time in the session id, so that sessions from before a restart aren't mistaken for this one.
         var name = StableHash()
         name.combine(now.monotonic.nanoseconds)
         name.combine(sessions)
@@ -110,7 +110,8 @@ extension StateGossip {
             if answer == .taken { serve.taken.insert(question.range) }
             answers.append(answer)
         }
-        // A correct peer splits no ranges past the limit, so it takes at most 16 parts of each range that it had asked about.
+        // Drop a session that selects too many ranges. A correct peer splits no ranges past the limit, so it selects at most 16
+        // parts of each range that it has asked about.
         guard serve.taken.count <= Limits.reconciledRangesMaximum * 17 else { return }
         peers[index].serve = serve
         send(.rangesAnswered(session: session, round: round, answers), index, &effects)
@@ -152,7 +153,7 @@ extension StateGossip {
             !fetch.waiting.contains(where: { $0.offset == piece.offset }),
             fetch.waiting.count < StateGossip.windowPieces
         else { return }
-        // Taken out, so that the import isn't copied when it grows.
+        // Remove the transfer from the peer while it is modified, so that the growing import isn't copied.
         peers[index].fetch = nil
         fetch.waiting.append(piece)
         do throws(CompactError) {
@@ -182,7 +183,8 @@ extension StateGossip {
         _ effects: inout [Effect]
     ) {
         do throws(JoinError) {
-            // A replica index that was reused since the comparison would name the wrong replica.
+            // Abandon the import if a replica index was freed since the comparison, because a reused index would refer to the
+            // wrong replica.
             let held = fetch.comparison.held()
             guard held.own.replicas.removals == store.replicas.removals else { return }
             let (mutations, doubtful) = try store.merge(fetch.state, held, at: now)
@@ -199,7 +201,7 @@ extension StateGossip {
 }
 
 extension StateServe {
-    /// Produces pieces until the window of unacknowledged ones is full.
+    /// Produces pieces until the window of unacknowledged pieces is full.
     fileprivate mutating func fill(_ count: Int, _ bytes: Int) {
         var export = export ?? StateExport(ranges.store, keys: taken.flatMap { ranges.keys(in: $0) })
         while pieces.count < count, !isFinished {

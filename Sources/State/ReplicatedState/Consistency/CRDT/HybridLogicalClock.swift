@@ -1,6 +1,7 @@
 import Primitives
 
-/// A point of hybrid time: milliseconds since 1970 above 16 bits that count changes of one millisecond.
+/// A hybrid logical timestamp: milliseconds since 1970 in the upper bits, and in the lower 16 bits a counter of changes within
+/// one millisecond.
 ///
 /// (Kulkarni et al., "Logical physical clocks", 2014.)
 package struct HybridTime: Hashable, Comparable, Sendable {
@@ -20,25 +21,25 @@ package struct HybridTime: Hashable, Comparable, Sendable {
 }
 
 package enum ClockError: Error, Equatable, Sendable {
-    /// A replica's time lies further ahead of our clock than we follow.
+    /// Another replica's time is ahead of the local clock by more than the allowed skew.
     case ahead(milliseconds: Int64, bound: Int64)
 }
 
-/// Time that never goes back, and is later than every change that was seen.
+/// A clock that never goes backwards, and whose new timestamps are later than every change that it has seen.
 package struct HybridLogicalClock: Sendable {
     package private(set) var latest = HybridTime(raw: 0)
 
     package init() {}
 
-    /// A timestamp for a local change, later than all earlier ones.
+    /// Returns a timestamp for a local change, which is later than all earlier ones.
     package mutating func tick(_ wall: WallTime) -> HybridTime {
         let physical = HybridTime(wall)
         latest = physical > latest ? physical : HybridTime(raw: latest.raw &+ 1)
         return latest
     }
 
-    /// Another replica's time has been seen. Refused where it lies beyond the bound: it would take our own
-    /// changes along into the future.
+    /// Advances the clock to another replica's timestamp. Throws if that is too far ahead, because it would pull local timestamps
+    /// into the future.
     package mutating func observe(_ time: HybridTime, _ wall: WallTime) throws(ClockError) {
         let ahead = time.milliseconds - HybridTime(wall).milliseconds
         let bound = Int64(Limits.replicaClockSkew.milliseconds)
@@ -46,6 +47,6 @@ package struct HybridLogicalClock: Sendable {
         latest = max(latest, time)
     }
 
-    /// Advances the clock to a time that was seen before the last start.
+    /// Advances the clock to a timestamp that was seen before the last restart.
     package mutating func restore(_ time: HybridTime) { latest = max(latest, time) }
 }

@@ -1,7 +1,8 @@
-/// The elements of a list, in the order of their positions, found by position and by index in O(log n).
+/// The elements of a replicated list, ordered by position, with O(log n) lookup by position and by index.
 ///
-/// They lie in leaves of at most `leafMaximum`; a binary indexed tree counts the elements of the leaves. An
-/// insertion moves one leaf's elements; a split or a merge, which comes once in many insertions, counts again.
+/// Elements are stored in leaves of at most `leafMaximum`, and a binary indexed tree holds the leaves' element counts. An
+/// insertion moves only one leaf's elements. A split or merge of leaves, which happens once in many insertions, rebuilds the
+/// tree.
 struct ListContent: Sendable {
     static let leafMaximum = 128
 
@@ -18,7 +19,7 @@ struct ListContent: Sendable {
 
     init() {}
 
-    /// - Parameter elements: in order.
+    /// - Parameter elements: the elements, already sorted by position.
     init(_ elements: [Element]) {
         var start = 0
         while start < elements.count {
@@ -101,7 +102,7 @@ extension ListContent {
         }
     }
 
-    /// Removes from every element the changes that the context covers.
+    /// Removes from every element the changes that the change's causal context covers.
     mutating func removeAll(_ change: Change, _ mutations: inout [Mutation]) {
         guard count > 0 else { return }
         var left: [Element] = []
@@ -125,11 +126,11 @@ extension ListContent {
 // MARK: - Leaves
 
 extension ListContent {
-    /// Where the position is, or would be inserted.
+    /// Returns the leaf and offset at which the position is stored, or would be inserted.
     private func search(_ position: ListPosition, _ order: ListOrder) -> (
         leaf: Int, offset: Int, isThere: Bool
     ) {
-        // The last leaf that doesn't begin after the position.
+        // Binary search for the last leaf that doesn't begin after the position.
         var low = 0
         var high = leaves.count
         while low < high {
@@ -170,11 +171,11 @@ extension ListContent {
         }
         leaves[leaf].insert(element, at: offset)
         guard leaves[leaf].count > ListContent.leafMaximum else { return counts.add(1, at: leaf) }
-        // An append at the end leaves the old leaf full.
+        // Split a leaf in half, except after an append at the list's end, which leaves the old leaf full.
         let isAtEnd = leaf == leaves.count - 1 && offset == leaves[leaf].count - 1
         let half = isAtEnd ? leaves[leaf].count - 1 : leaves[leaf].count / 2
         leaves.insert(Array(leaves[leaf][half...]), at: leaf + 1)
-        // A copy, since the last insertion has doubled its capacity.
+        // Copy the remaining elements to release memory, because the last insertion has doubled the leaf's capacity.
         leaves[leaf] = Array(leaves[leaf][..<half])
         counts = IndexedCounts(leaves.map(\.count))
     }
@@ -199,7 +200,7 @@ extension ListContent {
 
 extension [Mutation] {
     fileprivate mutating func noteInsertion(_ key: ByteString, _ index: Int, _ value: ByteString) {
-        // Taken out first, so that the elements before aren't copied.
+        // Remove the previous insertion before extending it, so that its elements aren't copied.
         var run = takeInsertion(into: key, endingAt: index) ?? (index, [])
         run.1.append(value)
         append(.insertElements(key, index: run.0, run.1))
@@ -244,7 +245,7 @@ struct IndexedCounts: Sendable {
         }
     }
 
-    /// The sum of those before `index`.
+    /// Returns the sum of the counts before `index`.
     func before(_ index: Int) -> Int {
         var sum = 0
         var end = index
@@ -255,7 +256,7 @@ struct IndexedCounts: Sendable {
         return sum
     }
 
-    /// The count that contains the `index`th item, and the item's offset in it.
+    /// Returns the position of the count that contains the `index`th item, and the item's offset within that count.
     func locate(_ index: Int) -> (position: Int, offset: Int) {
         var position = 0
         var rest = index

@@ -2,14 +2,16 @@
 //
 // Theory of operation
 //
-//   A position is a path of steps, compared step by step; a path sorts before its extensions. The last step carries the dot of
-//   the insertion, so that no two positions are equal. Positions name no neighbours, so removed elements leave nothing behind.
+//   A position is a path of steps, compared step by step; a path sorts before its extensions. The last step carries the dot
+//   (change id) of the insertion, so that no two positions are equal. Positions don't refer to neighbouring elements, so removed
+//   elements need no tombstones.
 //
-//   An element pushed at an end gets the hybrid time as its digit, positive on the right and negative on the left: concurrent
-//   pushes end up in the order of their times. An element inserted between two others gets a digit between theirs, or extends the
-//   left one's path. Elements inserted together share a path and count `offset`, so that two concurrent runs never interleave.
+//   An element pushed at an end gets the hybrid time as its digit, positive on the right and negative on the left, so that
+//   concurrent pushes are ordered by time. An element inserted between two others gets a digit between theirs, or extends the
+//   left one's path. Elements inserted together share a path and differ in `offset`, so that two concurrent runs never
+//   interleave.
 
-/// A `ListPath` with the dots of one store.
+/// A list element's position: a `ListPath` whose dots (change ids) use one store's local replica indices.
 struct ListPosition: Sendable {
     struct Step: Sendable {
         var digit: Int64
@@ -18,7 +20,7 @@ struct ListPosition: Sendable {
     }
 
     var first: Step
-    /// The steps after the first, which most elements do without.
+    /// The steps after the first; nil for most elements.
     var rest: [Step]?
 
     init(first: Step, rest: [Step]? = nil) {
@@ -31,7 +33,7 @@ struct ListPosition: Sendable {
         rest = steps.count > 1 ? Array(steps.dropFirst()) : nil
     }
 
-    /// Nil for a path without steps, or one that names a replica which isn't known.
+    /// Converts a path to local replica indices. Returns nil if it has no steps, or refers to an unknown replica.
     init?(_ path: ListPath, _ replicas: ReplicaTable) {
         var steps: [Step] = []
         for step in path.steps {
@@ -49,7 +51,7 @@ struct ListPosition: Sendable {
 
     var steps: [Step] { [first] + (rest ?? []) }
 
-    /// The position `distance` further on in the same run.
+    /// Returns the position `distance` elements later in the same run of inserted elements.
     func advanced(by distance: Int) -> ListPosition {
         var copy = self
         if let last = rest?.indices.last {
@@ -68,13 +70,13 @@ struct ListPosition: Sendable {
     }
 }
 
-/// The order of positions.
+/// Compares and generates the positions of list elements.
 struct ListOrder {
     let replicas: ReplicaTable
 
     func precedes(_ left: ListPosition, _ right: ListPosition) -> Bool { compare(left, right) < 0 }
 
-    /// Negative, zero or positive if the left position is before, at or after the right.
+    /// Returns a negative number, zero or a positive number if `left` is before, equal to or after `right`.
     func compare(_ left: ListPosition, _ right: ListPosition) -> Int {
         for index in 0..<min(left.count, right.count) {
             let order = compare(left[index], right[index])
@@ -90,7 +92,8 @@ struct ListOrder {
         return 0
     }
 
-    /// A position between two neighbours (nil at an end), for an insertion at `time` by the change `dot`.
+    /// Returns a new position between two adjacent elements (nil at an end of the list), for an insertion by the change `dot` at
+    /// `time`.
     func between(
         _ left: ListPosition?, _ right: ListPosition?, _ dot: LocalDot, _ time: HybridTime
     ) -> ListPosition {
@@ -106,7 +109,7 @@ struct ListOrder {
         while common < min(left.count, right.count), compare(left[common], right[common]) == 0 { common += 1 }
         var steps = left.steps
         if common == left.count {
-            // The right path extends the left.
+            // The right path extends the left one, so extend the left path with a smaller digit than the right one's next step.
             steps.append(.init(digit: right[common].digit &- 1, dot: dot, offset: 0))
         } else if left.count - 1 > common || right[common].digit &- left[common].digit >= 2 {
             let last = steps.count - 1

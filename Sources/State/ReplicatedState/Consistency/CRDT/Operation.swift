@@ -1,36 +1,35 @@
-// A change in its replicated form: one operation, with one dot.
+// A change in its replicated form: one operation, identified by one dot (a replica and its counter).
 //
 // Theory of operation
 //
-//   An operation names no dots that it removes. A delta says what its origin had seen when it was made (its
-//   context), and deltas are joined in causal order, so every replica knows by itself what `remove` has
-//   observed: everything below the context. That's what makes an observed remove of a million members as
-//   short as its key.
+//   An operation doesn't list the dots that it removes. A delta states what its origin had seen when it was created (its causal
+//   context), and deltas are joined in causal order, so every replica can derive what a removal has observed: everything that the
+//   context covers. That makes an observed remove of a million members as short as its key.
 //
-//   The one thing that can't be known so is how much of another replica's sum had been seen: sums grow in
-//   place. An operation that removes or overwrites counters therefore carries a `Reset` for each.
+//   The one thing that can't be derived in this way is how much of another replica's sum of increments had been seen, because
+//   sums grow in place. An operation that removes or overwrites counters therefore carries a `Reset` for each.
 
 package enum ContentKind: UInt8, CaseIterable, Sendable {
-    // The order decides which type a key shows where replicas gave it several: the first.
+    // If replicas have concurrently given a key several types, the type that comes first in this order is visible.
     case string = 0
     case hash, list, set, sorted, stream
 }
 
-/// The observed part of one replica's sum: up to its change `last`, when the sum was `total`.
+/// The part of one replica's sum of increments that a removal had observed: up to the change `last`, at which the sum was `total`.
 struct Reset: Hashable, Sendable {
-    /// The first change of the sum, which names it.
+    /// The dot (id) of the sum's first change, which identifies the sum.
     var start: Dot
     var last: UInt64
-    /// An Int64's or a Double's bits.
+    /// The sum's observed total, as the bit pattern of an Int64 or a Double.
     var total: UInt64
 }
 
 struct Increment: Hashable, Sendable {
-    /// The counter of the origin's change that began the sum.
+    /// The counter of the origin's change that began the sum to which this increment belongs.
     var start: UInt64
-    /// The value that it is added to; nil: nothing.
+    /// The dot (id) of the written value that the increment adds to; nil if there is no such value.
     var base: Dot?
-    /// Bits of the amount, and of the sum without it.
+    /// The bit patterns of the increment's amount, and of the sum before it.
     var amount: UInt64
     var before: UInt64
 }
@@ -41,7 +40,7 @@ struct Operation: Hashable, Sendable {
         case delete([Reset])
         /// A deletion because the key has expired.
         case expire([Reset])
-        /// Milliseconds since 1970; nil: never.
+        /// Sets the key's expiry, in milliseconds since 1970; nil for no expiry.
         case setExpiry(Int64?)
         case setString(ByteString, [Reset])
         case addToString(Increment)
@@ -53,31 +52,31 @@ struct Operation: Hashable, Sendable {
         case setScore(ByteString, UInt64, [Reset])
         case addToScore(ByteString, Increment)
         case removeScored(ByteString, [Reset])
-        /// A stream's entry by its id.
+        /// Sets a stream's entry, given its id and value.
         case setEntry(ByteString, ByteString)
         case removeEntry(ByteString)
         case insert(ListPath, [ByteString])
         case setElement(ListPath, ByteString)
         case removeElements([ListPath])
-        /// Declares this dot the last change of its replica. Has no key.
+        /// Declares that this dot is the last change of its replica. This operation has no key.
         case seal(Dot)
-        /// Announces a replica that has written nothing else yet. Has no key.
+        /// A no-op that announces a replica, for example one that has written nothing else yet. This operation has no key.
         case begin
     }
 
-    /// Empty for `deleteAll`, `seal` and `begin`.
+    /// The key that the operation changes; empty for `deleteAll`, `seal` and `begin`.
     var key: ByteString
-    /// The key was new to the origin: any earlier expiry is void.
+    /// Whether the origin treated the key as new, which voids any earlier expiry that it had seen.
     var isFresh = false
     var action: Action
 }
 
-/// Where an element of a list stands, permanently; see `ListOrder`.
+/// The permanent position of a list element; see `ListOrder`.
 struct ListPath: Hashable, Sendable {
     struct Step: Hashable, Sendable {
         var digit: Int64
         var dot: Dot
-        /// The element's place among those inserted at once.
+        /// The element's index among the elements that were inserted together.
         var offset: UInt64
     }
 
@@ -85,7 +84,7 @@ struct ListPath: Hashable, Sendable {
 }
 
 extension Operation {
-    /// Replicas that it names besides its origin.
+    /// Calls `body` for each replica that the operation refers to, besides being its origin.
     func forEachReplica(_ body: (ReplicaID) -> Void) {
         switch action {
         case .deleteAll(let resets), .delete(let resets), .expire(let resets), .setString(_, let resets),

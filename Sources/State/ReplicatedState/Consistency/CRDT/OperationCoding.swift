@@ -1,5 +1,5 @@
-// Operations as bytes: a code, the key, and what the code asks for. Replicas are named by their place in the
-// delta's table.
+// The binary encoding of operations: a code, the key, and the code's operands. Replicas are encoded as their index in the delta's
+// table.
 
 extension Operation {
     private enum Code: UInt8 {
@@ -51,7 +51,7 @@ extension Operation {
         }
     }
 
-    /// As `encode` does of a `setString` without resets.
+    /// Encodes a `setString` operation without resets, producing the same bytes as `encode`.
     static func encodeString(
         _ key: ByteString, isFresh: Bool, _ value: ByteString, into out: inout CompactWriter
     ) {
@@ -61,7 +61,7 @@ extension Operation {
             out.string(key)
             return out.string(value)
         }
-        // Short strings are put together first and appended once.
+        // Assemble short strings in a temporary buffer, so that the output is appended to only once.
         let count = 3 + key.count + value.count
         key.withUnsafeBytes { key in
             value.withUnsafeBytes { value in
@@ -196,7 +196,7 @@ extension Operation {
 }
 
 extension Operation.Action {
-    /// Nil for an action that has no resets.
+    /// Returns the action with these resets, or nil if this kind of action can't carry resets.
     fileprivate func with(_ resets: [Reset]) -> Operation.Action? {
         switch self {
         case .deleteAll: .deleteAll(resets)
@@ -212,7 +212,7 @@ extension Operation.Action {
     }
 }
 
-// MARK: - Parts
+// MARK: - Encoding of operands
 
 extension Dot {
     func encode(into out: inout CompactWriter, _ table: [ReplicaID]) {

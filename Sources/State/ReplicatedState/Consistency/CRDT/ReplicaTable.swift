@@ -1,18 +1,18 @@
 import Primitives
 
-/// The replicas that a store knows, each by a small number that dots carry instead of its name.
+/// The replicas that a store knows. Each has a small index, which dots (change ids) carry instead of the replica's id.
 struct ReplicaTable: Sendable {
     private(set) var names: [ReplicaID] = []
     private var positions: [ReplicaID: Int] = [:]
-    /// Indices of removed replicas, which hold `nobody`.
+    /// The indices of removed replicas, whose entries in `names` are `nobody`.
     private var free: [Int] = []
 
-    /// How often an index has become free.
+    /// The number of times that an index has been freed.
     private(set) var removals = 0
 
     static let nobody = ReplicaID(hash: 0, epoch: 0)
 
-    /// Up to this many replicas, a linear search is faster than hashing.
+    /// The number of replicas up to which a linear search is faster than hashing.
     private static let fewMaximum = 16
 
     func position(of replica: ReplicaID) -> Int? {
@@ -21,7 +21,7 @@ struct ReplicaTable: Sendable {
         return names.firstIndex(of: replica)
     }
 
-    /// The index of a replica, which gets one if it has none. Nil: the table is full.
+    /// Returns a replica's index, assigning one if it has none. Returns nil if the table is full.
     mutating func intern(_ replica: ReplicaID) -> Int? {
         if let position = position(of: replica) { return position }
         if let position = free.popLast() {
@@ -35,7 +35,7 @@ struct ReplicaTable: Sendable {
         return names.count - 1
     }
 
-    /// Frees a replica's index. None of its dots may still be in use.
+    /// Frees a replica's index. No dot (change id) of that replica may still be in use.
     mutating func remove(_ index: Int) {
         positions[names[index]] = nil
         names[index] = ReplicaTable.nobody
@@ -54,13 +54,14 @@ struct ReplicaTable: Sendable {
 
     func dot(_ dot: LocalDot) -> Dot { Dot(names[dot.replica], dot.counter) }
 
-    /// `none` for a dot of a replica that isn't known, which therefore is in no cell.
+    /// Converts a dot to its local form. Returns `none` for a dot of an unknown replica, which can't be in any cell.
     func local(_ dot: Dot?) -> LocalDot {
         guard let dot, let position = position(of: dot.replica) else { return .none }
         return LocalDot(position, dot.counter)
     }
 
-    /// Whether a value wins over a concurrent one: the later wins, and on a tie the lower replica's.
+    /// Returns whether a value wins over a concurrent one. Unless the value type decides, the later wins, and on a tie the one
+    /// from the lower replica id.
     func prefers<Value>(_ one: Register<Value>, to other: Register<Value>) -> Bool {
         if let decided = one.value.precedes(other.value) { return decided }
         if one.time != other.time { return one.time > other.time }

@@ -1,30 +1,31 @@
-// Absent replicas: which data is kept for them, and how long they are waited for.
+// Absent replicas: which data is retained for them, and how long they are waited for.
 //
 // Theory of operation
 //
 //   A replica that shuts down cleanly announces its last change (a farewell), and makes no more. A replica that has all of those
-//   changes stops waiting for it, after a grace period for a restart. It has then left, like a former epoch: it is sealed and
-//   retired (ReplicatedStore+Seal.swift), and nothing has to be kept for it. Its last name stays, so that the others recognize it
-//   when it returns in its next epoch, with all its data.
+//   changes stops waiting for it, after a grace period for a restart. The absent replica has then left, like a former epoch: it
+//   is sealed and retired (ReplicatedStore+Seal.swift), and nothing has to be retained for it. Its latest id is remembered, so
+//   that the others recognize it when it returns in its next epoch, with all its data.
 //
-//   A replica that has vanished may have changes that no other has, and return with them in the same epoch. So it isn't given up.
-//   But only a limited amount of changes is kept for it alone: beyond that it needs a state transfer. And a hollow sum is dropped
-//   once all present replicas know of it, if its owner is among them, since no other replica adds to it.
+//   A replica that has vanished may have changes that no other has, and may return with them in the same epoch. So the others
+//   keep waiting for it. But they retain only a limited amount of changes just for it; beyond that it needs a state transfer. And
+//   a fully removed (hollow) sum is dropped once all present replicas know of it, if its owner is among them, because no other
+//   replica adds to it.
 
 import Primitives
 
 /// The state of unreachable replicas.
 struct Absences: Sendable {
     struct Farewell: Sendable {
-        /// The last change.
+        /// The counter of the departing replica's last change.
         var counter: UInt64
-        /// When the farewell arrived.
+        /// The time at which the shutdown notice arrived.
         var time: MonotonicTime
     }
 
     /// The time since which each live replica has been absent, by replica index.
     private(set) var since: [Int: MonotonicTime] = [:]
-    /// Replicas that have been absent for so long that only the minimum is kept for them.
+    /// The indices of the replicas that have been absent for so long that only minimal data is retained for them.
     private(set) var away: Set<Int> = []
     var farewells: [ReplicaID: Farewell] = [:]
 
@@ -42,7 +43,7 @@ struct Absences: Sendable {
 }
 
 extension ReplicatedStore {
-    /// - Parameter present: the replicas that are reachable now.
+    /// Updates which replicas are absent. `present` lists the replicas that are reachable now.
     package mutating func note(present: [ReplicaID], at time: MonotonicTime) {
         let absent = standings.indices.dropFirst().filter {
             isLive($0) && !present.contains(replicas.names[$0])
@@ -50,15 +51,16 @@ extension ReplicatedStore {
         absences.note(absent, at: time)
     }
 
-    // MARK: Farewells
+    // MARK: Clean shutdowns
 
-    /// Writes a last change, which depends on all that was seen here. The others wait for this replica until they have joined it,
-    /// so they can't seal another replica without the changes that only this one holds.
+    /// Writes a final change before shutdown, which depends on everything that this replica has seen. The others wait for this
+    /// replica until they have joined that change, so they can't seal another replica without the changes that only this one
+    /// holds.
     ///
-    /// - Returns: The delta for the other replicas and the durable log; nil if the previous change already depends on everything.
+    /// - Returns: the delta for the other replicas and the durable log; nil if the previous change already depends on everything.
     mutating func conclude(at now: Now) -> Delta? { advancedReplicas.isEmpty ? nil : announce(at: now) }
 
-    /// Records a replica's announcement that this change is its last.
+    /// Records a replica's announcement that it is shutting down, and that `counter` is its last change.
     mutating func hearFarewell(of replica: ReplicaID, after counter: UInt64, at time: MonotonicTime) {
         guard let position = replicas.position(of: replica), position != 0, isLive(position),
             absences.farewells[replica]?.counter != counter
@@ -66,14 +68,14 @@ extension ReplicatedStore {
         absences.farewells[replica] = Absences.Farewell(counter: counter, time: time)
     }
 
-    /// Stops waiting for replicas that have shut down and whose changes are all here.
+    /// Stops waiting for the replicas that have shut down cleanly and whose changes have all arrived.
     ///
-    /// - Returns: their names, for the durable log.
+    /// - Returns: their ids, for the durable log.
     mutating func takeFarewells(at time: MonotonicTime) -> [ReplicaID] {
         guard !absences.farewells.isEmpty else { return [] }
         var ended: [ReplicaID] = []
         for (name, farewell) in absences.farewells.sorted(by: { $0.key < $1.key }) {
-            // A replica that has restarted, or was given up, is already known to have left.
+            // Discard the shutdown notice of a replica that has restarted or was given up, because it is already known to have left.
             guard let position = replicas.position(of: name), isLive(position), isLastName(position),
                 seen[position] <= farewell.counter
             else {
@@ -95,13 +97,13 @@ extension ReplicatedStore {
         if let position = replicas.position(of: replica), position != 0, isLive(position) { close(position) }
     }
 
-    /// Replicas that have said farewell, with their numbers of changes. Some peers may not have heard of it yet.
+    /// The replicas that have shut down cleanly, with their numbers of changes. Some peers may not know of their shutdown yet.
     var ended: [(name: ReplicaID, counter: UInt64)] {
         standings.indices.dropFirst().filter { standings[$0] == .left && mayReturn($0) }
             .map { (name: replicas.names[$0], counter: seen[$0]) }.sorted { $0.name < $1.name }
     }
 
-    /// Whether a peer has stopped accepting changes from the replica.
+    /// Returns whether `peer` is known to have stopped accepting changes from `replica`.
     func knows(_ peer: ReplicaID, endOf replica: ReplicaID) -> Bool {
         guard let position = replicas.position(of: peer), let other = replicas.position(of: replica) else {
             return false
@@ -109,7 +111,7 @@ extension ReplicatedStore {
         return closings[position]?[other] != nil
     }
 
-    // MARK: Last names
+    // MARK: Latest epochs of departed replicas
 
     /// Whether no later epoch of the replica is known.
     private func isLastName(_ index: Int) -> Bool {
@@ -117,14 +119,14 @@ extension ReplicatedStore {
         return !replicas.names.contains { name.isSucceeded(by: $0) }
     }
 
-    /// Whether the replica has ended without being declared permanently gone.
+    /// Returns whether the replica has left without being removed permanently, so that it may return in a new epoch.
     func mayReturn(_ index: Int) -> Bool {
         guard index != 0, isLastName(index), !removed.contains(replicas.names[index].hash) else {
             return false
         }
         switch standings[index] {
         case .left, .sealed: return true
-        // A replica that was forgotten before the horizon is refused anyway.
+        // A replica that was retired before the horizon (the cutoff for forgotten replicas) would be rejected anyway.
         case .retired(let time): return time > horizon
         case .live, .free: return false
         }
@@ -138,10 +140,10 @@ extension ReplicatedStore {
 }
 
 extension Limits {
-    /// The time that a replica has to come back before the others stop waiting for it, or keep less for it.
+    /// How long a replica may be absent before the others stop waiting for it, or retain less data for it.
     static let replicaReturnDuration = MonotonicTime.Duration.seconds(10)
-    /// The memory for changes that only absent replicas lack.
+    /// The maximum memory for logged changes that only absent replicas lack.
     static let absentLogBytesMaximum = 4 << 20
-    /// How much the log of a replica without peers grows before unneeded changes are collected.
+    /// How many bytes the log of a replica without peers grows by before unneeded changes are garbage-collected.
     static let loneLogBytes = 1 << 20
 }

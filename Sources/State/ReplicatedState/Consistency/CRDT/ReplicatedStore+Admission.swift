@@ -1,17 +1,18 @@
 // Decides which replicas and changes are accepted after some replicas have left: see ReplicatedStore+Seal.swift.
 
 extension ReplicatedStore {
-    /// Whether the replica was retired here and its name has since been dropped.
+    /// Returns whether this store has retired the replica and has since dropped its id.
     func isForgotten(_ replica: ReplicaID) -> Bool {
         if mutant == .recallsForgotten { return false }
         return replicas.position(of: replica) == nil
             && (forgotten[replica.hash].map { replica.epoch <= $0 } ?? false)
     }
 
-    /// Throws unless another replica's digest can be accepted.
+    /// Throws unless the digest's sender may be accepted as a peer, and then registers the replicas that the digest lists.
     mutating func admit(_ digest: GossipMessage.Digest) throws(JoinError) {
         let replica = digest.replica
-        // Two directories with one name, such as a directory and its copy, would use one dot for two changes.
+        // Reject a peer with this replica's own name, such as a copy of its directory, because both would use the same dot (id)
+        // for different changes.
         guard replica.hash != self.replica.hash else { throw .impostor(self.replica) }
         guard !isForgotten(replica) else { throw .sealed(replica) }
         if let position = replicas.position(of: replica) {
@@ -29,7 +30,8 @@ extension ReplicatedStore {
         try adopt(digest)
     }
 
-    /// The highest epoch of this replica, from the present one on, of which another replica has changes that are unknown here.
+    /// Returns the highest current or later epoch of this replica for which the digest lists changes that are unknown here, or
+    /// nil if there is none.
     func usedEpoch(in digest: GossipMessage.Digest) -> UInt32? {
         guard digest.replica.hash != replica.hash else { return nil }
         return digest.version.entries.filter {
@@ -42,11 +44,11 @@ extension ReplicatedStore {
         !replicas.names.contains { $0.hash == replica.hash }
     }
 
-    /// Registers every replica that a digest names.
+    /// Registers every replica that a digest lists.
     private mutating func adopt(_ digest: GossipMessage.Digest) throws(JoinError) {
         guard intern(digest.replica) != nil else { throw .tooManyReplicas(digest.replica) }
         for entry in digest.version.entries where !isForgotten(entry.replica) {
-            // Sealed by a change that is seen here, and yet unknown: it was forgotten.
+            // Skip a replica that is unknown here although the change that sealed it was seen, because it has been forgotten.
             if let seal = digest.seals.first(where: { $0.replica == entry.replica }),
                 replicas.position(of: seal.replica) == nil, hasSeen(seal.by)
             {
@@ -62,17 +64,17 @@ extension ReplicatedStore {
         return isLive(position)
     }
 
-    /// Whether this version implies all of the replica's changes, even if it doesn't list them.
+    /// Returns whether the version vector implies all of a sealed replica's changes, even if it doesn't list them.
     func isSealed(_ replica: ReplicaID, for version: VersionVector) -> Bool {
         guard let position = replicas.position(of: replica), case .sealed(let by, _, _) = standings[position]
         else {
             return false
         }
-        // Versions omit a retired sealer, whose changes all live replicas have seen.
+        // Version vectors omit a sealing replica that has been retired, because all live replicas have seen its changes.
         return standings[by.replica].isRetired || version.covers(replicas.dot(by))
     }
 
-    /// Whether the replica was sealed or retired.
+    /// Returns whether this store has all of the replica's changes, because the replica was sealed, retired or forgotten.
     func hasAll(of replica: ReplicaID) -> Bool {
         guard let position = replicas.position(of: replica) else { return isForgotten(replica) }
         switch standings[position] {
@@ -88,10 +90,10 @@ extension ReplicatedStore {
     }
 }
 
-// MARK: - With a whole state
+// MARK: - Importing a whole state
 
 extension ReplicatedStore {
-    /// The local indices of the replicas that a state names; 0 for a free slot.
+    /// Registers the replicas of an imported state, and returns their local indices, with 0 for unused entries.
     mutating func intern(_ head: StateImport.Head) throws(JoinError) -> [Int] {
         let horizon = horizon
         var positions: [Int] = []
@@ -106,7 +108,8 @@ extension ReplicatedStore {
             guard let position = intern(name) else { throw .tooManyReplicas(name) }
             positions.append(position)
             guard isNew || position != 0 && standings[position].isRecalled else { continue }
-            // Whether the replica was fully seen here and forgotten, rather than never seen.
+            // Determine whether this store had seen all of the replica's changes and then forgotten it, rather than never having
+            // seen it.
             var wasSeen: Bool = isOld || !isNew
             var counter: UInt64 = head.seen[index]
             var time = HybridTime(raw: 0)
@@ -119,7 +122,7 @@ extension ReplicatedStore {
                 if hasSeen(Dot(head.replicas[by.replica], by.counter)) {
                     wasSeen = true
                 } else if agreed < counter {
-                    // The seal was reopened, and the changes beyond it are new here.
+                    // The replica has changes beyond its seal, and those changes are new to this store.
                     wasSeen = wasSeen || time <= horizon
                     counter = agreed
                 }
@@ -133,7 +136,7 @@ extension ReplicatedStore {
         return positions
     }
 
-    /// The imported state's counters, by this store's replica indices.
+    /// Returns the imported state's counters, indexed by this store's replica indices.
     func counters(of head: StateImport.Head, _ positions: [Int]) -> [UInt64] {
         var theirs = [UInt64](repeating: 0, count: seen.count)
         for (index, position) in positions.enumerated() where head.standings[index] != .free {
@@ -148,12 +151,13 @@ extension ReplicatedStore {
             switch standing {
             case .sealed(let by, _, _): if covers(theirs, by) { theirs[index] = seen[index] }
             case .retired(let time):
-                // Having seen a later seal doesn't prove that: two groups may have sealed independently.
+                // Check the sender's horizon, because its having seen a later seal doesn't prove that it has these changes: two
+                // groups may have sealed independently.
                 if head.horizon >= time || head.hasForgotten(replicas.names[index]) {
                     theirs[index] = seen[index]
                 }
             case .live, .left:
-                // `reviewSeals` decides for the other replicas.
+                // Handle only this replica here; `reviewSeals` decides for the others.
                 if index == 0, head.hasForgotten(replica) { theirs[index] = seen[index] }
             case .free: break
             }
@@ -161,7 +165,7 @@ extension ReplicatedStore {
         return theirs
     }
 
-    /// Runs after the contents are merged: adopts the sender's knowledge of departures and of each replica's context.
+    /// Adopts the sender's knowledge of departed replicas and of each replica's causal context. Called after the contents are merged.
     mutating func takeStandings(_ head: StateImport.Head, _ positions: [Int]) {
         for (index, position) in positions.enumerated() where head.standings[index] != .free && position != 0
         {
@@ -187,7 +191,8 @@ extension ReplicatedStore {
         removed.formUnion(head.removed)
         for (index, name) in replicas.names.enumerated() where !positions.contains(index) && index != 0 {
             guard standings[index].hasContext else { continue }
-            // All replicas had seen an epoch that the sender has forgotten, whatever a crash has lost here.
+            // Retire an epoch that the sender has forgotten, because all replicas had seen it, even if a crash has lost that
+            // knowledge here.
             if head.hasForgotten(name) { markRetired(index, HybridTime(raw: 0)) }
         }
         for old in head.forgotten { forgotten[old.hash] = max(forgotten[old.hash] ?? 0, old.epoch) }
@@ -196,7 +201,7 @@ extension ReplicatedStore {
 }
 
 extension StateImport.Head {
-    /// Whether the sender knows a later epoch of the replica, and has seen all of this one.
+    /// Returns whether the sender knows a later epoch of the replica, and has seen all changes of this epoch.
     func hasForgotten(_ name: ReplicaID) -> Bool {
         forgotten.contains { $0.hash == name.hash && name.epoch <= $0.epoch }
     }

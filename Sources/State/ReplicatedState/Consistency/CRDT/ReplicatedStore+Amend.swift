@@ -3,9 +3,9 @@
 import Primitives
 
 extension ReplicatedStore {
-    /// Writes the pending amendments.
+    /// Writes the pending amendments (follow-up changes that resolve conflicts).
     ///
-    /// - Returns: The mutations for the keyspace, with the delta in `committed`; nil if there is nothing to write.
+    /// - Returns: the mutations for the keyspace, with the delta in `committed`; nil if there is nothing to write.
     package mutating func amend(at now: Now) -> [Mutation]? {
         guard !amendments.isEmpty, !isRestoring, mutant != .neverAmends else { return nil }
         let found = amendments
@@ -13,7 +13,7 @@ extension ReplicatedStore {
         var draft = newDraft(at: now)
         var mutations: [Mutation] = []
         for key in found.keys.sorted() {
-            // A deleted key gets no amendment, unless the amendment restores it.
+            // Skip keys that no longer have an entry, or that have expired locally.
             guard let amendment = found[key], let entry = entries[key], !entry.isHidden else { continue }
             amend(key, amendment, entry.kind, &draft, &mutations)
         }
@@ -67,7 +67,7 @@ extension ReplicatedStore {
         mutations.append(.setExpiry(key, expiry.time))
     }
 
-    /// Writes again the parts of these contents that the key has lost.
+    /// Writes again the parts of the given contents that the key has lost.
     private mutating func bringBack(
         _ key: ByteString, _ shown: [Mutation], _ expiry: Expiry, _ draft: inout Draft,
         _ mutations: inout [Mutation]
@@ -86,7 +86,7 @@ extension ReplicatedStore {
         show(key, &mutations)
     }
 
-    /// Emits a key's whole contents, replacing the keyspace's.
+    /// Appends the mutations that replace the keyspace's contents of a key with the store's.
     private func show(_ key: ByteString, _ mutations: inout [Mutation]) {
         mutations.append(.delete(key))
         guard let contents = entries[key]?.contents, let kind = contents.kind else { return }
@@ -95,7 +95,7 @@ extension ReplicatedStore {
         if time != .never { mutations.append(.setExpiry(key, time.time)) }
     }
 
-    /// Whether the mutation's target has a value, this or another. The remainder of a sum doesn't count.
+    /// Returns whether the mutation's target currently has any written value. The remainder of a sum of increments doesn't count.
     private func isThere(_ mutation: Mutation) -> Bool {
         func isSet<Value>(_ cell: Cell<Value>?) -> Bool { !(cell?.parts.registers.isEmpty ?? true) }
         guard let key = mutation.key, let contents = entries[key]?.contents else { return false }
@@ -109,7 +109,7 @@ extension ReplicatedStore {
         }
     }
 
-    /// Insertions of those elements that a list lacks, between those that it has.
+    /// Returns the insertions that restore the elements that a list lacks, between those that it still has.
     private func missing(_ elements: [ByteString], in key: ByteString) -> [Mutation] {
         let left = entries[key]?.contents.list.shown(replicas) ?? []
         var insertions: [Mutation] = []
@@ -133,7 +133,7 @@ extension ReplicatedStore {
         return insertions
     }
 
-    /// Gives the next id to a stream entry whose id collides with a remote entry's. The remote entry stays.
+    /// Moves a stream entry whose id collides with a remote entry's to the next free id. The remote entry keeps its id.
     private mutating func move(
         _ entry: (id: ByteString, value: ByteString), of key: ByteString, _ draft: inout Draft,
         _ mutations: inout [Mutation]
@@ -151,7 +151,7 @@ extension ReplicatedStore {
         mutations.append(.setEntry(key, id: id.bytes, entry.value))
     }
 
-    /// Withdraws reimported values that would be added on top of other replicas' values.
+    /// Withdraws reimported values that would otherwise be added on top of other replicas' values.
     private mutating func yield(_ key: ByteString, _ draft: inout Draft, _ mutations: inout [Mutation]) {
         for mutation in withoutReimported(key) { commit(mutation, &draft) }
         show(key, &mutations)

@@ -3,9 +3,9 @@
 import Primitives
 
 extension ReplicatedStore {
-    /// Takes over mutations that the keyspace has already made.
+    /// Records mutations that the keyspace has already applied.
     ///
-    /// - Returns: Whether there is a delta for the other replicas, which is then in `committed`.
+    /// - Returns: whether that produced a delta for the other replicas, which is then in `committed`.
     package mutating func commit(_ mutations: ArraySlice<Mutation>, at now: Now) -> Bool {
         var draft = open.take() ?? newDraft(at: now)
         seen[0] += UInt64(draft.stringCount)
@@ -19,7 +19,8 @@ extension ReplicatedStore {
         return isAny
     }
 
-    /// Commits in as few deltas as the log's records allow, which is nearly always one.
+    /// Commits the mutations in as few deltas as the log's record size allows, which is nearly always one, and passes each delta
+    /// to `keep`.
     mutating func commitAll(_ recorded: [Mutation], at now: Now, keep: ([UInt8]) -> Void) {
         var mutations = recorded
         for case .large in recorded {
@@ -39,7 +40,7 @@ extension ReplicatedStore {
     /// Moves the leading plain-string mutations into the next `commit`, while the command's data is still in the processor's
     /// cache. They count as unseen until that commit.
     ///
-    /// - Parameter positions: guesses at the first keys' indices, each of which saves a lookup where it is right.
+    /// - Parameter positions: guesses at the first keys' indices. Each correct guess saves a lookup.
     mutating func absorb(
         _ mutations: inout [Mutation], likelyAt positions: ContiguousArray<Int> = [], at now: Now
     ) {
@@ -47,7 +48,7 @@ extension ReplicatedStore {
         if open == nil { open = newDraft(at: now) }
         var count = 0
         while count < mutations.count, case .setString = mutations[count] {
-            // Moved rather than copied, all the way into the store, to avoid reference counting.
+            // Move the mutation instead of copying it, all the way into the store, to avoid reference counting.
             var mutation = Mutation.deleteAll
             swap(&mutation, &mutations[count])
             guard case .setString(let key, let value) = mutation else { break }
@@ -69,14 +70,14 @@ extension ReplicatedStore {
     }
 
     mutating func newDraft(at now: Now) -> Draft {
-        // Else two changes would have one dot.
+        // No other draft may be open, because two changes would then get the same dot (id).
         precondition(open == nil, "what was absorbed is committed before anything else is drafted")
         var draft = Draft(from: seen[0] + 1, time: clock.tick(now.wall), now: now)
         swap(&draft.strings, &room)
         return draft
     }
 
-    /// Updates or drops the pending corrections of a value that has changed again.
+    /// Updates or drops the pending keyspace corrections for a value that has changed again.
     private mutating func renewCorrections(after mutation: Mutation) {
         corrections = corrections.compactMap { correction in
             guard let key = correction.key, mutation.key == nil || mutation.key == key else {
@@ -93,7 +94,7 @@ extension ReplicatedStore {
         }
     }
 
-    /// Deletes hidden keys whose deletion another replica should have sent, but hasn't.
+    /// Deletes locally expired keys whose deletion another replica should have sent, but hasn't.
     package mutating func deleteExpired(at now: Now) -> Delta? {
         guard let first = hidden.first, first.due <= now.wall else { return nil }
         var draft = newDraft(at: now)
@@ -105,28 +106,29 @@ extension ReplicatedStore {
         return finish(draft)
     }
 
-    /// Writes a first change. A replica that has never written is in no log, so others that have only heard of it couldn't wait
-    /// for it.
+    /// Writes this replica's first change, if it has none yet. A replica that has never written is in no log, so replicas that
+    /// have only heard of it couldn't wait for it.
     package mutating func begin(at now: Now) -> Delta? {
         guard seen[0] == 0 else { return nil }
         return announce(at: now)
     }
 
-    /// Writes a no-op change, which marks the start of a replica's life.
+    /// Writes a no-op change, which announces this replica to the others.
     mutating func announce(at now: Now) -> Delta? {
         var draft = newDraft(at: now)
         perform(Operation(key: ByteString([]), action: .begin), &draft)
         return finish(draft)
     }
 
-    /// Says where the changes of these replicas end.
+    /// Writes a seal operation for each dot, which declares it the last change of its replica.
     mutating func commit(seals: [Dot], at now: Now) -> Delta? {
         var draft = newDraft(at: now)
         for dot in seals { perform(Operation(key: ByteString([]), action: .seal(dot)), &draft) }
         return finish(draft)
     }
 
-    /// - Returns: The delta without `strings`; nil: there is nothing to tell.
+    /// Encodes the draft as a delta into `committed`, and appends it to the log. Returns the delta without the pre-encoded
+    /// `strings`, or nil if the draft is empty.
     mutating func finish(_ draft: Draft) -> Delta? {
         let count = draft.stringCount + draft.operations.count
         guard count > 0 else { return nil }
@@ -148,12 +150,12 @@ extension ReplicatedStore {
         let from: UInt64
         let time: HybridTime
         let now: Now
-        /// The first operations, encoded at once: plain strings, which name no replica. Behind another operation
-        /// they stand among `operations`.
+        /// The draft's leading operations, encoded immediately. They set plain strings, and refer to no replica. String
+        /// operations that follow any other operation go into `operations` instead.
         var strings = CompactWriter()
         var stringCount = 0
         var operations: [Operation] = []
-        /// An operation may name other replicas.
+        /// Whether an operation may refer to other replicas.
         var namesOthers = false
 
         mutating func append(_ key: ByteString, isFresh: Bool, _ value: ByteString) {
@@ -200,19 +202,19 @@ extension ReplicatedStore {
         }
     }
 
-    /// A key that is hidden, or new to the keyspace, begins again.
+    /// Prepares a key for a write, by deleting it first if it has expired locally.
     ///
-    /// - Returns: Whether there is nothing of the key that the keyspace knows.
+    /// - Returns: whether the key is new to the keyspace.
     private mutating func prepare(_ key: ByteString, _ draft: inout Draft) -> Bool {
         if isHidden(key) {
-            // The key has expired. A replica that gave it another expiry learns from this that it was no DEL.
+            // Write an `expire` operation, from which a replica that gave the key another expiry learns that this wasn't a DEL.
             perform(Operation(key: key, action: .expire(resets(key) { $0.resets($1) })), &draft)
             return true
         }
         return entries[key]?.kind == nil
     }
 
-    /// Applies the operation here, as the next of the draft.
+    /// Applies the operation locally, and appends it to the draft.
     mutating func perform(_ operation: Operation, _ draft: inout Draft) {
         let counter = seen[0] + 1
         var none: [Mutation] = []
@@ -237,12 +239,12 @@ extension ReplicatedStore {
     }
 }
 
-// MARK: - By type
+// MARK: - Commits by data type
 
 extension ReplicatedStore {
-    /// The commonest change of all, and so with the fewest steps.
+    /// Commits a string value. This is the most common change, so it has a fast path.
     ///
-    /// - Parameter isWhole: SET, after which a key without a time to live is there permanently; see `wasWhole`.
+    /// - Parameter isWhole: true for SET, after which a key without a time to live is permanent; see `wasWhole`.
     private mutating func commitString(
         _ key: ByteString, _ value: ByteString, isWhole: Bool, _ draft: inout Draft
     ) {
@@ -266,7 +268,9 @@ extension ReplicatedStore {
         return entries[index].value.isPlain
     }
 
-    /// - Parameter position: the key's, where only a plain string stands; nil: the key is new.
+    /// Stores a plain string, and appends its operation to the draft.
+    ///
+    /// - Parameter index: the index of the key's entry, which must hold only a plain string; nil if the key is new.
     private static func put(
         _ key: ByteString, _ value: consuming ByteString, at index: Int?, isFresh: Bool, _ dot: LocalDot,
         _ entries: inout HashTable<Entry>, _ draft: inout Draft
@@ -288,7 +292,7 @@ extension ReplicatedStore {
         perform(Operation(key: key, action: .expire(resets(key) { $0.resets($1) })), &draft)
     }
 
-    /// Whether the expiry's owner is another live replica, which is then responsible for the deletion.
+    /// Returns whether the replica that set an expiry is another live replica, which is then responsible for the deletion.
     private func isOthers(_ index: Int) -> Bool {
         let owner = replicas.names[index]
         return owner != replica && !owner.isSucceeded(by: replica) && isLive(index)
@@ -302,9 +306,9 @@ extension ReplicatedStore {
         if let expected { correct(expected) }
     }
 
-    // Contents are read in separate functions, since holding them during a change would copy them.
+    // Contents are read in separate functions, because holding them during a change would copy them.
 
-    /// The operation, and for sums what the keyspace has now.
+    /// Returns the operation for a mutation, and for an increment also the value that the keyspace now has.
     private func addition(
         _ mutation: Mutation, _ key: ByteString
     ) -> (Operation.Action, expected: Mutation?)? {
@@ -342,7 +346,7 @@ extension ReplicatedStore {
         }
     }
 
-    /// Continues this replica's sum on the visible value, or begins a new sum.
+    /// Returns an increment that continues this replica's sum on the visible value, or begins a new sum.
     private func increment<Value>(_ cell: Cell<Value>?, _ amount: UInt64) -> Increment {
         let shown = cell?.winner(replicas)?.dot ?? .none
         let base = shown == .none ? nil : replicas.dot(shown)
@@ -354,7 +358,7 @@ extension ReplicatedStore {
         return Increment(start: seen[0] + 1, base: base, amount: amount, before: 0)
     }
 
-    /// Records a correction if the store's sum differs from the keyspace's.
+    /// Records a correction for the keyspace if the store's visible value differs from the keyspace's.
     private mutating func correct(_ expected: Mutation) {
         guard let key = expected.key, let contents = entries[key]?.contents else { return }
         switch expected {
@@ -397,7 +401,7 @@ extension ReplicatedStore {
         }
     }
 
-    /// A key whose last element is removed is gone, and with it what another type's changes left hidden.
+    /// Deletes a key whose last visible element was removed, so that hidden contents of another type don't appear.
     private mutating func finishRemoval(_ key: ByteString, _ before: ContentKind?, _ draft: inout Draft) {
         guard let kind = entries[key]?.kind, kind != before else { return }
         perform(Operation(key: key, action: .delete(resets(key) { $0.resets($1) })), &draft)
@@ -430,6 +434,6 @@ extension ReplicatedStore {
 }
 
 extension [Reset] {
-    /// Sorted by each sum's first change, since dictionaries have no stable order.
+    /// The resets sorted by each sum's first change, because dictionaries have no stable order.
     var sortedByStart: [Reset] { count < 2 ? self : sorted { $0.start < $1.start } }
 }

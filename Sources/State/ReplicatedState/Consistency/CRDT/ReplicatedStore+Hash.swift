@@ -1,15 +1,15 @@
-// A hash of all that a store shows or may show later. Stores with equal version vectors have equal hashes.
+// A hash of everything that a store shows to clients, or may show later. Stores with equal version vectors have equal hashes.
 
 extension ReplicatedStore {
-    /// Covers every key, independent of order. Data that only awaits collection is left out, since replicas collect at different
-    /// times.
+    /// Returns an order-independent hash of all keys. Data that only awaits garbage collection is omitted, because replicas
+    /// collect at different times.
     package func stateHash() -> UInt64 {
         var sum: UInt64 = 0
         for entry in entries.entries { sum &+= hash(of: entry.value, entry.key) }
         return sum
     }
 
-    /// - Parameter withHollow: includes data that only awaits collection.
+    /// Returns the hash of one key's entry. If `withHollow` is true, it includes data that only awaits garbage collection.
     func hash(of entry: Entry, _ key: ByteString, withHollow: Bool = false) -> UInt64 {
         var base = StableHash()
         base.combine(key)
@@ -58,7 +58,7 @@ extension ReplicatedStore {
             combine(total.start, &hash)
             hash.combine(total.last)
             hash.combine(Value.subtract(total.total, total.floorTotal))
-            // A hollow sum and a sum of zero show different values.
+            // Distinguish a fully removed sum from a sum of zero, because they show different values.
             if total.isHollow { hash.combine(1) }
             sum &+= hash.value
         }

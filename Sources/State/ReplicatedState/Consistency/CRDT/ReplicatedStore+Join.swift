@@ -1,20 +1,20 @@
-// Joins other replicas' deltas into the store.
+// Joins (applies) other replicas' deltas to the store.
 
 import Primitives
 
 package enum JoinError: Error, Equatable, Sendable {
     case malformed(CompactError)
     case clock(ClockError, origin: ReplicaID)
-    /// The delta skips changes of its origin, or depends on others that haven't come, and there is no room for more that wait.
-    /// Anti-entropy brings it again.
+    /// The delta skips changes of its origin, or depends on changes that haven't arrived, and the buffer for such deltas is full.
+    /// Anti-entropy delivers it again later.
     case early(origin: ReplicaID, from: UInt64)
     case tooManyReplicas(ReplicaID)
-    /// A delta under the own name that isn't ours: another uses our replica's name.
+    /// Another replica is using this replica's id: it has changes under that id that this replica didn't make.
     case impostor(ReplicaID)
-    /// The replica has left, and is to come back under a new epoch.
+    /// The replica has left, and must rejoin under a new epoch.
     case sealed(ReplicaID)
-    /// The replica was declared permanently gone, or may predate the removal of others whose changes are forgotten. None of its
-    /// epochs is accepted.
+    /// The replica was removed permanently, or may predate the removal of others whose changes are forgotten. None of its epochs
+    /// is accepted.
     case gone(ReplicaID)
     /// The delta's origin and this store disagree about the last change of a departed replica. A state transfer resolves that.
     case disputedEnd(ReplicaID)
@@ -27,9 +27,10 @@ extension ReplicatedStore {
         return try join(delta, bytes, at: now)
     }
 
-    /// Joins a delta, and those that waited for it. A delta with missing dependencies waits; a duplicate is ignored.
+    /// Applies a delta, and any buffered deltas that were waiting for it. A delta with missing dependencies is buffered, and a
+    /// duplicate is ignored.
     ///
-    /// - Returns: The mutations that bring the keyspace up to date, in order.
+    /// - Returns: the mutations that bring the keyspace up to date, in order.
     package mutating func join(_ delta: Delta, at now: Now) throws(JoinError) -> [Mutation] {
         try join(delta, delta.encoded(), at: now)
     }
@@ -64,7 +65,8 @@ extension ReplicatedStore {
         return mutations
     }
 
-    /// - Returns: Nil where the origin was forgotten, so that all of it has been seen.
+    /// Returns the index of the delta's origin, registering it if needed. Returns nil if the origin was forgotten, which means
+    /// that all its changes have been seen.
     private mutating func place(of delta: Delta) throws(JoinError) -> Int? {
         if isForgotten(delta.origin) { return nil }
         if let position = replicas.position(of: delta.origin) { return position }
@@ -85,13 +87,14 @@ extension ReplicatedStore {
         }
     }
 
-    /// Whether all of the delta's dependencies are here.
+    /// Returns whether all of the delta's dependencies have been applied.
     private func isReady(_ delta: Delta, _ origin: Int) -> Bool {
         guard delta.from <= seen[origin] + 1 || mutant == .ignoresDependencies else { return false }
         if mutant == .ignoresDependencies { return true }
         return delta.dependencies.entries.allSatisfy { entry in
             guard let position = replicas.position(of: entry.replica) else {
-                // The delta's writer had seen that replica's end, so this store has too, and has forgotten it.
+                // An unknown dependency is met if it is a sealed or forgotten replica: the delta's writer had seen its last
+                // change, so this store has too, and has forgotten it.
                 return delta.sealed.contains(entry.replica) || isForgotten(entry.replica)
             }
             if standings[position].isRetired { return true }
@@ -104,7 +107,7 @@ extension ReplicatedStore {
             replicas.position(of: delta.origin).map { isReady(delta, $0) } ?? false
         }) {
             let (delta, bytes) = early.take(index)
-            // The delta's origin may have been sealed while the delta waited for changes that no replica has any more.
+            // Check the delta again, because its origin may have been sealed while it waited for changes that no replica has any more.
             guard let origin = replicas.position(of: delta.origin), isOpen(origin), delta.to > seen[origin],
                 disputedEnd(in: delta) == nil
             else { continue }
@@ -128,7 +131,7 @@ extension ReplicatedStore {
         followSeals(origin)
         for (index, operation) in delta.operations.enumerated() {
             let counter = delta.from + UInt64(index)
-            // The head of a delta may be known, where its origin was restored to a point inside it.
+            // Skip operations that were already applied, which happens if the origin was restored to a point inside this delta.
             guard counter > seen[origin] || mutant == .joinsTwice else { continue }
             raiseContext(of: origin, origin, to: counter - 1)
             var context = Context(counters: contexts[origin], actor: origin, own: 0)
@@ -179,7 +182,7 @@ extension Operation {
     }
 }
 
-/// Deltas that arrived before their dependencies. Bounded in bytes.
+/// A buffer, bounded in bytes, for deltas that arrived before their dependencies.
 struct EarlyDeltas: Sendable {
     private var deltas: [(delta: Delta, bytes: [UInt8])] = []
     private(set) var byteCount = 0
@@ -187,13 +190,13 @@ struct EarlyDeltas: Sendable {
 
     var count: Int { deltas.count }
 
-    /// - Returns: False: there is no room.
+    /// Buffers a delta. Returns false if the buffer is full.
     mutating func insert(_ delta: Delta, _ bytes: [UInt8]) -> Bool {
         if deltas.contains(where: { $0.delta.origin == delta.origin && $0.delta.from == delta.from }) {
             return true
         }
         guard byteCount + bytes.count <= bytesMaximum else { return false }
-        // By origin and counter, so that which goes first doesn't depend on which came first.
+        // Keep the deltas sorted by origin and counter, so that the order of applying them doesn't depend on the order of arrival.
         var index = deltas.endIndex
         while index > 0,
             (delta.origin, delta.from) < (deltas[index - 1].delta.origin, deltas[index - 1].delta.from)

@@ -4,47 +4,48 @@
 //
 //   A join must give the same result everywhere and at any time, so it can't consider the intent of a writer that didn't know of
 //   the other change. The replica whose change lost can. It detects the conflict when the remote change arrives, and resolves it
-//   with ordinary changes, which replicas of earlier versions understand too. So nothing here has to agree between replicas, and
-//   a replica that skips it merely lacks the amendments.
+//   with ordinary changes, which replicas of earlier versions understand too. So replicas needn't agree on these rules, and a
+//   replica that skips them merely writes no amendments.
 //
 //   - Writes to a key with an expiry expire with it, even if the deleting replica hadn't seen them (`ends`). The expiry is
-//     written again before the deletion, so that a replica that has built on the remainder sees it and does the same.
-//   - A key whose expiry was extended here is restored whole when another replica expires it (`returns`), but not after DEL.
-//   - SET without an expiry is permanent. If it is later than a concurrent expiry, its replica clears that (`persists`); if it is
-//     earlier than a SET with an expiry, the latter's replica writes its expiry again (`lasts`).
-//   - If a key has two types, the later one stays (`outlasts`).
+//     written again before the deletion, so that a replica that has built on the remaining data sees it and does the same.
+//   - A key whose expiry was extended locally is restored whole when another replica expires it (`returns`), but not after DEL.
+//   - SET without an expiry is permanent. If it is later than a concurrent expiry, its replica clears that expiry (`persists`);
+//     if it is earlier than a SET with an expiry, the latter's replica writes its expiry again (`lasts`).
+//   - If a key has two types, the later one wins (`outlasts`).
 //   - A stream's last id is the highest that was written (`lastID`), and an entry that lost its id to another gets the next free
 //     id (`moves`).
-//   - Values from `mesh state import --anew` give way to other replicas' values (`yields`). They are dated 1970, which identifies
+//   - Values from `mesh state import --anew` lose to other replicas' values (`yields`). They are dated 1970, which identifies
 //     them and makes every other value later; values that would add up are written again without them.
 //
-//   Replaying the log finds the same amendments again. They are dropped where later local changes already contain them.
+//   Replaying the log finds the same amendments again. They are dropped if later local changes already contain them.
 
 import Primitives
 
-/// A follow-up change that this replica still has to write for a key.
+/// A follow-up change that this replica still has to write, to resolve a conflict on a key.
 enum Amendment: Sendable {
     case ends(Expiry)
     case persists
     case lasts(Expiry)
-    /// The key's former contents and expiry.
+    /// Restores a key that another replica has expired, with its former contents and expiry.
     case returns([Mutation], Expiry)
     case outlasts(ContentKind)
     case lastID(ByteString)
-    /// Entries of one stream, with the ids that they lost to remote entries.
+    /// Gives new ids to entries of one stream whose ids were taken by remote entries.
     case moves([(id: ByteString, value: ByteString)])
     case yields
 }
 
-/// A key's state before a remote change.
+/// A key's state before a remote change is applied, used to detect conflicts.
 struct Meeting {
     var kind: ContentKind?
     var expiry: Expiry?
-    /// Set if the key has an expiry here that the other replica hadn't seen.
+    /// The key's visible contents and expiry, set if the remote change expires the key without having seen an expiry that was set
+    /// locally.
     var kept: (shown: [Mutation], expiry: Expiry)?
 }
 
-// MARK: - Before and after a change
+// MARK: - Conflict detection
 
 extension ReplicatedStore {
     /// Captures a key's state before a remote change is applied.
@@ -70,10 +71,10 @@ extension ReplicatedStore {
         return meeting
     }
 
-    /// Notes any amendment after a remote change; `meeting` is the key's state before it.
+    /// Records an amendment if a remote change has conflicted with local ones. `meeting` is the key's state before the change.
     mutating func noteAmendment(_ change: Change, _ meeting: Meeting) {
         let key = change.operation.key
-        // A change from this replica's earlier epoch, replayed from the log, already contains the amendment.
+        // Drop the pending amendment if this is a replayed change from this replica's earlier epoch, which already contains it.
         guard !isOwn(change.dot) else {
             amendments[key] = nil
             return
@@ -93,7 +94,7 @@ extension ReplicatedStore {
         default: break
         }
         if change.operation.isFresh, case .ends? = amendments[key] {
-            // The remaining contents belong to a key that was created again.
+            // Cancel the pending expiry, because the remaining contents belong to a key that was created again.
             amendments[key] = nil
         }
         if let old = meeting.kind, let kind = entries[key]?.kind, kind != old {
@@ -102,17 +103,18 @@ extension ReplicatedStore {
         }
     }
 
-    /// Handles the deletion of an expiring key, which has left the writes that the other replica hadn't seen.
+    /// Handles the remote deletion of an expiring key. Local writes that the deleting replica hadn't seen survive it, and are
+    /// given the key's expiry.
     mutating func noteRest(of key: ByteString, until time: Expiry) {
         if case .persists? = amendments[key] { return }
         guard time != .never, let contents = entries[key]?.contents, contents.kind != nil,
             contents.expiry == nil
         else { return }
-        // Writes after that time went to a key that had expired here too.
+        // Expire only if there are local writes from before that time, because later writes went to a key that had expired here too.
         if contents.hasAny(until: time, { isOwn($0) }) { amendments[key] = .ends(time) }
     }
 
-    /// Handles a remote expiry for a key that had none, and that was SET here later.
+    /// Handles a remote expiry for a key that had none. If the key was SET here later, schedules clearing that expiry.
     private mutating func noteLaterString(_ change: Change) {
         let key = change.operation.key
         guard let contents = entries[key]?.contents, contents.kind == .string,
@@ -122,7 +124,8 @@ extension ReplicatedStore {
         amendments[key] = .persists
     }
 
-    /// Handles a SET without an expiry that has removed the expiry of a later SET.
+    /// Handles a remote SET without an expiry that has removed the expiry of a later local SET, by scheduling that expiry to be
+    /// written again.
     private mutating func noteEarlierString(_ change: Change) {
         let key = change.operation.key
         guard let contents = entries[key]?.contents, let string = contents.string?.parts.registers,
@@ -135,7 +138,7 @@ extension ReplicatedStore {
         amendments[key] = .lasts(own.value)
     }
 
-    /// Handles a remote entry, or last id, of a stream.
+    /// Checks a remote stream entry, or a stream's last id, for a conflict with a local one.
     private mutating func noteEntry(_ id: ByteString, of key: ByteString) {
         guard entries[key]?.kind == .stream, case .many(let parts)? = entries[key]?.contents.entries[id],
             parts.registers.count > 1,
@@ -156,7 +159,7 @@ extension ReplicatedStore {
         amendments[key] = .moves(moved + [(id, own.value)])
     }
 
-    /// As `noteEntry`, of a whole stream that was merged.
+    /// Checks all entries of a merged stream for conflicts, as `noteEntry` does for one.
     mutating func noteEntries(of key: ByteString) {
         var ids: [ByteString] = []
         for (id, cell) in entries[key]?.contents.entries.cells ?? [:] where id.count == 16 {
@@ -165,7 +168,7 @@ extension ReplicatedStore {
         for id in ids.sorted() { noteEntry(id, of: key) }
     }
 
-    /// Handles a remote increment or insertion on reimported data.
+    /// Checks whether a remote increment or insertion conflicts with data that was reimported here.
     private mutating func noteReimported(_ change: Change) {
         guard let contents = entries[change.operation.key]?.contents else { return }
         let meets =
@@ -179,7 +182,7 @@ extension ReplicatedStore {
         if meets { amendments[change.operation.key] = .yields }
     }
 
-    /// As `noteReimported`, of a whole key that was merged.
+    /// Checks whether a merged key conflicts with data that was reimported here.
     mutating func noteReimported(_ key: ByteString) {
         guard let contents = entries[key]?.contents else { return }
         if isRestoring {
@@ -195,7 +198,7 @@ extension ReplicatedStore {
         if meets { amendments[key] = .yields }
     }
 
-    /// Whether a list was reimported here although other replicas already had it.
+    /// Returns whether a list was reimported here although other replicas already had it, so that its elements are duplicated.
     private func hasTwice(_ list: ListContent) -> Bool {
         let registers = list.elements.flatMap { $0.cell.parts.registers }
         return registers.contains { $0.time.isReimported && isOwn($0.dot) }
@@ -206,7 +209,8 @@ extension ReplicatedStore {
         dot.replica == 0 || replicas.names[dot.replica].hash == replica.hash
     }
 
-    /// Whether a local string came from SET rather than a partial edit. Its delta tells, which is kept while others may lack it.
+    /// Returns whether a local string was written by SET rather than by a partial edit. The answer comes from its delta, which
+    /// stays in the log while other replicas may lack it.
     private func wasWhole(_ dot: LocalDot) -> Bool {
         guard let record = log.records(of: dot.replica, from: dot.counter)?.first,
             let delta = try? Delta(encoded: record.bytes), dot.counter >= delta.from, dot.counter <= delta.to
@@ -215,10 +219,11 @@ extension ReplicatedStore {
     }
 }
 
-// MARK: - What is of whom
+// MARK: - Values by writer
 
 extension Entry.Contents {
-    /// Whether a visible value of these replicas was written before this time. The times of sums are unknown.
+    /// Returns whether a replica that `isOf` selects wrote a visible value at or before `time`. Sums always count, because their
+    /// times are unknown.
     fileprivate func hasAny(until time: Expiry, _ isOf: (LocalDot) -> Bool) -> Bool {
         string?.hasAny(until: time, isOf) ?? false
             || hash.cells.values.contains { $0.hasAny(until: time, isOf) }
@@ -228,7 +233,7 @@ extension Entry.Contents {
             || list.elements.contains { $0.cell.hasAny(until: time, isOf) }
     }
 
-    /// When these replicas wrote a value of the type last; nil: they have written none that shows.
+    /// Returns the latest time at which a replica that `isOf` selects wrote a value of this type, or nil if the key has no such value.
     fileprivate func latest(of kind: ContentKind, _ isOf: (LocalDot) -> Bool) -> HybridTime? {
         switch kind {
         case .string: string?.latest(isOf)
@@ -253,17 +258,18 @@ extension Cell {
     }
 }
 
-// MARK: - Rewritten
+// MARK: - Reimported values
 
 extension HybridTime {
-    /// Whether this time marks a change by `mesh state import --anew`.
+    /// Whether this timestamp marks a change that was written by `mesh state import --anew`.
     var isReimported: Bool { milliseconds < Limits.reimportMilliseconds }
 }
 
 extension Cell {
     var hasReimported: Bool { parts.registers.contains { $0.time.isReimported } }
 
-    /// The cell without its reimported value, if other replicas' sums add to that value without having seen it; otherwise nil.
+    /// Returns the cell without its reimported value, if other replicas' sums would add to that value without having seen it;
+    /// otherwise nil.
     func withoutReimported(_ replicas: ReplicaTable) -> Cell? {
         guard case .many(var parts) = self, let reimported = winner(replicas), reimported.time.isReimported,
             parts.sums.contains(where: { !$0.isHollow && $0.base != reimported.dot })

@@ -1,16 +1,18 @@
-// Merges a whole state: keeps the data of both sides, except what the other side has seen and removed.
+// Merges another replica's whole state into the store. The data of both sides is kept, except what one side has seen and removed.
 
 import Primitives
 
 extension ReplicatedStore {
-    /// Merges an import that is complete, in one step with its vector.
+    /// Merges a complete import and its version vector in one step.
     ///
-    /// - Returns: The mutations that bring the keyspace up to date.
+    /// - Returns: the mutations that bring the keyspace up to date.
     package mutating func merge(_ state: StateImport, at now: Now) throws(JoinError) -> [Mutation] {
         try merge(state, nil, at: now).mutations
     }
 
-    /// - Parameter held: the part of the peer's state that isn't in the import.
+    /// Merges a complete import, and also returns the values that were kept although other replicas may have deleted them.
+    ///
+    /// - Parameter held: the part of the peer's state that isn't in the import, because this store already had it.
     mutating func merge(
         _ state: StateImport, _ held: HeldState?, at now: Now
     ) throws(JoinError) -> (mutations: [Mutation], doubtful: [DoubtfulValues]) {
@@ -28,11 +30,11 @@ extension ReplicatedStore {
         return (mutations, doubtful)
     }
 
-    /// A store as it was, from a snapshot of itself or of an earlier epoch of it.
+    /// Restores a store from its own snapshot, or from that of an earlier epoch.
     ///
-    /// The durable log's deltas after the snapshot are then joined, one's own too, until `restored`.
+    /// The caller then joins the durable log's deltas after the snapshot, including this replica's own, and finally calls `restored`.
     ///
-    /// - Parameter replica: a new epoch, unless it is certain that no change was lost.
+    /// - Parameter replica: the replica's id, with a new epoch unless it is certain that no change was lost.
     init(replica: ReplicaID, hash: SeededHash, restoring state: StateImport) throws(JoinError) {
         self.init(replica: replica, hash: hash)
         guard let head = state.head, state.isComplete else { throw .malformed(.truncated(at: 0)) }
@@ -44,15 +46,16 @@ extension ReplicatedStore {
         birth = head.birth
     }
 
-    /// The durable log's end has been reached.
+    /// Finishes restoring, after the durable log has been replayed to its end.
     package mutating func restored() {
         isRestoring = false
         joined = []
-        // Retired replicas too: others can't know whether this disk has lost changes of theirs.
+        // Make the next delta state the counters of all replicas, including retired ones, because peers can't know whether this
+        // disk has lost some of their changes.
         advancedReplicas = seen.indices.dropFirst().filter { seen[$0] > 0 }
     }
 
-    /// Everything that is shown, for a keyspace that is empty. In the order of the keys.
+    /// Returns the mutations that fill an empty keyspace with all visible data, in key order.
     package func shown() -> [Mutation] {
         var mutations: [Mutation] = []
         for key in entries.keys.sorted() {
@@ -86,7 +89,7 @@ extension ReplicatedStore {
         return mutations
     }
 
-    /// Merges the keys that aren't in the import: those in the held state, and those that the peer lacks.
+    /// Merges the keys that aren't in the import: those that both sides already had (`held`), and those that the peer lacks.
     private mutating func mergeOthers(
         _ came: Set<ByteString>, _ held: HeldState?, _ merge: StateMerge, _ mutations: inout [Mutation]
     ) {
@@ -107,7 +110,7 @@ extension ReplicatedStore {
     private mutating func advance(to theirs: [UInt64]) {
         for (index, counter) in theirs.enumerated() where seen[index] < counter {
             seen[index] = counter
-            // The skipped deltas aren't in the log.
+            // Drop this origin's log, because it would have a gap where the skipped deltas belong.
             log.drop(of: index, upTo: .max)
             if index != 0, !advancedReplicas.contains(index) { advancedReplicas.append(index) }
         }
@@ -191,7 +194,7 @@ struct StateMerge {
         for sum in right.sums where !left.sums.contains(where: { $0.start == sum.start }) {
             if !covers(mine, sum.start.replica, sum.last) { parts.sums.append(sum) }
         }
-        // This replica's hollow sums are of no use: a new one begins anyway.
+        // Drop this replica's fully removed sums, because it will begin a new sum anyway.
         parts.sums.removeAll { $0.isHollow && $0.start.replica == 0 }
         let cell = Cell(parts)
         return cell.isEmpty ? nil : cell
@@ -247,7 +250,7 @@ struct StateMerge {
     }
 }
 
-// MARK: - Dots of another table
+// MARK: - Translating dots from another replica table
 
 extension Entry.Contents {
     fileprivate func renamed(_ name: (LocalDot) -> LocalDot) -> Entry.Contents {

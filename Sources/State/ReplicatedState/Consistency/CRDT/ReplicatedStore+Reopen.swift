@@ -1,20 +1,22 @@
-// Spreads the changes of a departed replica that its seal has missed.
+// Spreads the changes of a departed replica that its seal (the agreement on its last change) has missed.
 //
 // Theory of operation
 //
 //   A seal needs the agreement of every replica that the sealer knows. A replica that it doesn't know yet may hold more: changes
-//   that their origin has sent only there, and then lost. Versions omit retired replicas, so they wouldn't show the difference.
+//   that their origin has sent only there, and then lost. Version vectors omit retired replicas, so they wouldn't show the
+//   difference.
 //
-//   Such a replica lacks the seal, and can't join it. So it fetches the sealer's state, and finds the difference in the head. It
-//   then reopens the seal: the departed replica counts as sealed by a new change, `at` the counter that was agreed before, which
-//   is now lower than the counter that is seen. Peers get the new change only by a state transfer. That tells them which changes
-//   are new to them, even if they have forgotten the name. The name is retired again once all have seen the new change.
+//   Such a replica lacks the seal, and can't join it. So it fetches the sealer's state, and finds the difference in the state's
+//   header. It then reopens the seal: the departed replica counts as sealed by a new change, `at` the previously agreed counter,
+//   which is now lower than the seen counter. Peers get the new change only by a state transfer. That tells them which changes
+//   are new to them, even if they have forgotten the departed replica's id. The id is retired again once all have seen the new
+//   change.
 //
-//   Each replica that learns of this requires a transfer too, since it may have removed values that the others have just taken.
+//   Each replica that learns of this requires a transfer too, because it may have removed values that the others have just imported.
 //
-//   A sender that has forgotten the name has also forgotten the agreed counter. A value that it lacks was then either deleted or
-//   never seen. It was deleted if a replica that took part in the seal is known to have had it (`participants`). Otherwise
-//   the value is kept, and reported.
+//   A sender that has forgotten the id has also forgotten the agreed counter. A value that it lacks was then either deleted or
+//   never seen. It was deleted if a replica that took part in the seal is known to have had it (`participants`). Otherwise the
+//   value is kept, and reported.
 
 import Primitives
 
@@ -23,31 +25,32 @@ package struct DoubtfulValues: Equatable, Sendable {
     /// The departed replica that wrote the values.
     let origin: ReplicaID
     let keyCount: Int
-    /// The first of the keys, in order.
+    /// The first few affected keys, in sorted order.
     let keys: [ByteString]
 }
 
 /// The differences between the seals of this store and those of an imported state.
 struct SealReview {
-    /// The lifecycles that replace those of both sides, by replica index.
+    /// The lifecycle states of the replicas whose seals are reopened, by replica index. They replace those of both sides.
     var reopened: [Int: ReplicaLifecycle] = [:]
-    /// The indices of the replicas whose agreed counter is only a lower bound.
+    /// The indices of the replicas whose agreed last counter is known only as a lower bound.
     var doubtful: [Int] = []
-    /// The merged state may have changes that no log holds and no version shows.
+    /// Whether peers need a state transfer, because the merged state may have changes that no log holds and no version vector shows.
     var requiresTransfer: Bool = false
 }
 
 extension ReplicaLifecycle {
-    /// Whether the name had been forgotten and has only been mentioned again, so that its counter isn't the agreed one.
+    /// Whether the replica had been forgotten and has only been mentioned again, so that its counter isn't the agreed one.
     var isRecalled: Bool { self == .recalled }
 
     static let recalled: ReplicaLifecycle = .retired(time: HybridTime(raw: 0))
 
-    /// The counter that was agreed and the time of that seal, given the counter that is seen; nil if no seal is known.
+    /// Returns the replica's agreed last counter and the time of its seal, given its seen counter, or nil if no seal is known.
     func end(seen: UInt64) -> (counter: UInt64, time: HybridTime)? {
         switch self {
         case .sealed(_, let counter, let time): (counter, time)
-        // A name that an import has just introduced has no changes here yet, and no seal has a counter of zero.
+        // A seen counter of zero isn't a seal: it belongs to a replica that an import has just introduced, and no seal has that
+        // counter.
         case .retired(let time): isRecalled || seen == 0 ? nil : (seen, time)
         case .live, .left, .free: nil
         }
@@ -55,7 +58,7 @@ extension ReplicaLifecycle {
 }
 
 extension ReplicatedStore {
-    /// A replica about whose last change the delta's origin and this store disagree.
+    /// Returns a departed replica about whose last change the delta's origin and this store disagree, if there is one.
     func disputedEnd(in delta: Delta) -> ReplicaID? {
         for operation in delta.operations {
             guard case .seal(let dot) = operation.action, let index = replicas.position(of: dot.replica),
@@ -65,7 +68,7 @@ extension ReplicatedStore {
                 return dot.replica
             }
         }
-        // The durable log has only deltas that were joined before.
+        // Skip the remaining check while restoring, because the durable log has only deltas that were joined before.
         guard !isRestoring else { return nil }
         return delta.dependencies.entries.first { entry in
             guard let index = replicas.position(of: entry.replica) else { return false }
@@ -73,7 +76,8 @@ extension ReplicatedStore {
         }?.replica
     }
 
-    /// A replica whose seal the digest's sender lacks, and of which it may have more changes than that seal covers.
+    /// Returns a sealed replica whose seal the digest's sender lacks, and of which the sender may have more changes than the seal
+    /// covers.
     func missedSeal(in digest: GossipMessage.Digest) -> ReplicaID? {
         digest.version.entries.first { entry in
             hasAll(of: entry.replica) && counter(of: entry.replica) < entry.counter
@@ -81,7 +85,7 @@ extension ReplicatedStore {
         }?.replica
     }
 
-    /// Compares the seals before a merge.
+    /// Compares this store's seals with those of an imported state, before merging it.
     ///
     /// - Parameter theirs: the sender's counters, which are corrected for the replicas that it has forgotten.
     func reviewSeals(of head: StateImport.Head, _ positions: [Int], _ theirs: inout [UInt64]) -> SealReview {
@@ -100,7 +104,7 @@ extension ReplicatedStore {
         return review
     }
 
-    /// Reviews a replica that both sides know.
+    /// Compares both sides' seals of a replica that both know, and reopens the seal if they disagree.
     private func compareEnds(
         of index: Int, with row: Int, of head: StateImport.Head, _ positions: [Int],
         _ review: inout SealReview
@@ -111,7 +115,7 @@ extension ReplicatedStore {
             if case .sealed(let by, let counter, _) = standings[index], counter < seen[index],
                 !head.hasSeen(replicas.dot(by))
             {
-                // The seal is already reopened, and the sender has yet to learn of that.
+                // Keep the local state, because the seal is already reopened and the sender hasn't learned of that yet.
                 review.reopened[index] = standings[index]
             } else {
                 reopen(index, at: min(other.counter, own?.counter ?? .max), other.time, &review)
@@ -128,7 +132,7 @@ extension ReplicatedStore {
         }
     }
 
-    /// - Returns: The number of the replica's changes that the sender, which has forgotten it, counts as having seen.
+    /// Estimates how many of a replica's changes the sender had seen before it forgot that replica.
     private func estimateEnd(
         of index: Int, forgottenBy head: StateImport.Head, _ review: inout SealReview
     ) -> UInt64 {
@@ -140,7 +144,7 @@ extension ReplicatedStore {
             }
         }
         guard seen[index] > 0 else { return 0 }
-        // Even changes that have left no value may have removed values that the sender still has.
+        // Require a state transfer, because even changes that have left no value may have removed values that the sender still has.
         review.requiresTransfer = true
         let participants: Set<UInt64> = participants(inSealOf: replicas.names[index], head)
         if participants.contains(replica.hash) { return seen[index] }
@@ -155,15 +159,17 @@ extension ReplicatedStore {
         return known
     }
 
-    /// The hashes of replicas that the sender's group knew when it sealed `departed`. That seal covers all that they had.
+    /// Returns the hashes of the replicas that the sender's group knew when it sealed `departed`. That seal covers all changes
+    /// that they had.
     private func participants(inSealOf departed: ReplicaID, _ head: StateImport.Head) -> Set<UInt64> {
         var hashes: Set<UInt64> = [head.replicas[0].hash]
-        // The group has retired an earlier epoch of this replica without its help, after a farewell or before a rollback.
+        // Include this replica if the group has retired an earlier epoch of it without its help, after a clean shutdown or before
+        // a rollback.
         for (index, name) in replicas.names.enumerated()
         where standings[index] == .left && name.isSucceeded(by: replica) && head.hasRetired(name) {
             hashes.insert(replica.hash)
         }
-        // A replica that has followed a successor further than this store has was on the sealer's side.
+        // A replica that has seen more changes of the departed replica's successor than this store has was on the sealer's side.
         for (column, successor) in head.replicas.enumerated()
         where departed.isSucceeded(by: successor) && !hasAll(of: successor) {
             for (row, context) in head.contexts.enumerated()
@@ -174,14 +180,15 @@ extension ReplicatedStore {
         return hashes
     }
 
-    /// Seals a replica by the next local change, which `requireTransfer` writes.
+    /// Marks a replica as sealed by the next local change, which `requireTransfer` writes.
     private func reopen(_ index: Int, at counter: UInt64, _ time: HybridTime, _ review: inout SealReview) {
         review.reopened[index] = .sealed(by: LocalDot(0, seen[0] + 1), at: counter, time: time)
         review.requiresTransfer = true
     }
 
-    /// Runs before the counters advance. Retiring had declared that all replicas have seen everything, which must not extend to
-    /// the missed changes: a removal would otherwise take values that its origin never had.
+    /// Caps the causal contexts of reopened replicas; call it before the counters advance. Retiring declared that all replicas
+    /// had seen everything, which must not extend to the missed changes, or a removal would delete values that its origin never
+    /// had.
     mutating func limitContexts(_ review: SealReview) {
         for index in review.reopened.keys {
             for other in contexts.indices where index < contexts[other].count {
@@ -190,7 +197,7 @@ extension ReplicatedStore {
         }
     }
 
-    /// Runs after the sender's lifecycles are adopted, and before any other change.
+    /// Applies the reopened seals. Call it after the sender's lifecycle states are adopted, and before any other change.
     mutating func finishReview(_ review: SealReview, at now: Now) {
         for (index, standing) in review.reopened {
             standings[index] = standing
@@ -205,7 +212,7 @@ extension ReplicatedStore {
         log.drop(of: 0, upTo: .max)
     }
 
-    /// The keys that still have values of these replicas after a merge with a state that had none.
+    /// Returns the keys that still have values from these replicas after a merge with a state that had none.
     func doubtfulValues(of indices: [Int]) -> [DoubtfulValues] {
         indices.compactMap { index in
             var keys: [ByteString] = []
@@ -233,6 +240,6 @@ extension StateImport.Head {
 }
 
 extension Limits {
-    /// The keys that the warning about doubtful values names.
+    /// The maximum number of keys that are listed in the warning about possibly deleted values.
     static let doubtfulKeysNamed: Int = 10
 }

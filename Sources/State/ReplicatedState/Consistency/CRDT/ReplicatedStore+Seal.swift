@@ -1,49 +1,50 @@
-// Seals and forgets replicas that have left, so that metadata doesn't grow with their number.
+// Seals and forgets replicas that have left, so that metadata doesn't grow with their number. A seal is a change that records the
+// agreed last change of a departed replica.
 //
 // Theory of operation
 //
-//   A replica has left once a later epoch of it is known, or it was declared gone (`leave`). A store that knows this accepts its
-//   changes only through replicas that already had them, and says so in its digests, with the counter that it has seen
-//   (`closed`). Deltas that still wait for dependencies don't count, and are dropped (`close`). Once every live replica has
-//   reported the same counter, none can get more: the first to do so would need another that already had more. Then the lowest
-//   live replica writes a seal, a change like any other.
+//   A replica has left once a later epoch of it is known, or it was removed (`leave`). A store that knows this accepts the
+//   replica's changes only through replicas that already had them, and reports that in its digests, with the counter that it has
+//   seen (`closed`). Deltas that still wait for dependencies don't count, and are dropped (`close`). Once every live replica has
+//   reported the same counter, none can get more changes: the first to do so would need another that already had more. Then the
+//   live replica with the lowest id writes a seal, which is a change like any other.
 //
-//   A replica writes a first change as soon as it meets another (`begin`), so that it is in their logs, and they wait for it,
-//   whether it writes anything else or not.
+//   A replica writes a first change as soon as it meets another (`begin`), so that it is in the others' logs and they wait for
+//   it, even if it writes nothing else.
 //
-//   Seeing the seal implies seeing all changes of the sealed replica, since the seal depends on them. Once every live replica is
-//   known to have seen the seal, the sealed one is retired: its counter leaves the vectors, and its name goes when no cell has a
-//   dot of it. A latecomer, such as a replica set back by a power failure, may not have seen the seal; so a delta still states
-//   how much of a retired replica its origin had seen, if that is new.
+//   Seeing the seal implies seeing all changes of the sealed replica, because the seal depends on them. Once every live replica
+//   is known to have seen the seal, the sealed replica is retired: its counter leaves the version vectors, and its id is dropped
+//   when no cell has a dot of it. A latecomer, such as a replica set back by a power failure, may not have seen the seal; so a
+//   delta still states how much of a retired replica its origin had seen, if that is new.
 //
-//   A replica that has shut down cleanly has left too, and may return (ReplicatedStore+Absence.swift). So its last name stays,
-//   and meanwhile so do the last names of others, since it may refer to them.
+//   A replica that has shut down cleanly has left too, and may return (ReplicatedStore+Absence.swift). So its latest id is
+//   retained, and meanwhile so are the latest ids of others, because it may refer to them.
 //
-//   A forgotten name must not return as a new one: its old deltas would be joined again. If a later epoch of the replica is
-//   known, the last forgotten epoch is kept with it (`forgotten`). For replicas that are gone altogether, only the time of the
-//   latest such seal is kept (`horizon`): an unknown replica that hasn't seen a seal of that time may only bring changes that it
-//   has written itself since.
+//   A forgotten id must not return as a new one, because its old deltas would be joined again. If a later epoch of the replica is
+//   known, the last forgotten epoch is stored with it (`forgotten`). For replicas that are gone altogether, only the time of the
+//   latest such seal is stored (`horizon`): an unknown replica that hasn't seen a seal of that time may only bring changes that
+//   it has written itself since.
 
 import Primitives
 
-/// The stage of a replica's life, as far as this store knows it.
+/// A replica's lifecycle state, as far as this store knows it.
 enum ReplicaLifecycle: Hashable, Sendable {
     case live
     case left
-    /// Sealed by the change `by`, at `time`. `at` is the replica's last counter, unless the seal was reopened
-    /// (ReplicatedStore+Reopen.swift).
+    /// The replica's last change was agreed (sealed) by the change `by`, at `time`. `at` is the replica's last counter, unless
+    /// the seal was reopened (ReplicatedStore+Reopen.swift).
     case sealed(by: LocalDot, at: UInt64, time: HybridTime)
     case retired(time: HybridTime)
-    /// The index is unused.
+    /// The replica index is unused.
     case free
 
     var isRetired: Bool { if case .retired = self { true } else { false } }
 }
 
-/// A replica whose changes are now accepted only through other replicas.
+/// A departed replica, whose changes are now accepted only through other replicas.
 struct Closing: Hashable, Sendable {
     var replica: ReplicaID
-    /// The replica was declared permanently gone; if false, a later epoch of it is known.
+    /// Whether the replica was removed permanently, rather than having restarted in a later epoch or shut down cleanly.
     var isRemoved: Bool
 }
 
@@ -57,9 +58,9 @@ struct Seal: Hashable, Sendable {
 extension ReplicatedStore {
     func isLive(_ index: Int) -> Bool { standings[index] == .live }
 
-    /// A replica won't come back: its directory is gone. Should it come all the same, it is refused.
+    /// Removes a replica permanently, because its directory no longer exists. If it returns anyway, it is rejected.
     ///
-    /// - Returns: Whether anything of it was known, in any epoch.
+    /// - Returns: whether any epoch of the replica was known.
     @discardableResult
     package mutating func leave(_ hash: UInt64) -> Bool {
         var isKnown = false
@@ -71,7 +72,7 @@ extension ReplicatedStore {
         return isKnown
     }
 
-    /// Marks every epoch that has a known successor as left, and those of removed replicas that became known after the removal.
+    /// Marks as left every epoch that has a known successor, and every epoch of a removed replica that became known after the removal.
     mutating func noteSuccessions() {
         for index in standings.indices.dropFirst() where isLive(index) {
             let name = replicas.names[index]
@@ -81,16 +82,16 @@ extension ReplicatedStore {
         }
     }
 
-    /// From now on digests state this replica's counter, and the others rely on it. Its early deltas could raise the counter
-    /// later, though a power failure may have taken them from all others. So they are dropped, as are those that it may have
-    /// relayed for other departed replicas. Any replica that has them sends them again.
+    /// Marks a replica as left. From now on, digests report its counter, and peers rely on that value. Its buffered deltas could
+    /// raise the counter later, although a power failure may have erased them everywhere else. So they are dropped, as are those
+    /// that it may have relayed for other departed replicas. Any replica that has them sends them again.
     mutating func close(_ index: Int) {
         standings[index] = .left
         let departed = Set(standings.indices.filter { !isLive($0) }.map { replicas.names[$0] })
         early.removeAll { departed.contains($0.origin) }
     }
 
-    /// The closed replicas, for a digest: their changes are now accepted only through other replicas.
+    /// The replicas that have left but aren't sealed yet, for a digest. Their changes are now accepted only through other replicas.
     var closed: [Closing] {
         var closed: [Closing] = []
         for index in standings.indices where standings[index] == .left {
@@ -100,7 +101,7 @@ extension ReplicatedStore {
         return closed.sorted { $0.replica < $1.replica }
     }
 
-    /// Seals that not every live replica is known to have seen.
+    /// The seals that not every live replica is known to have seen.
     var openSeals: [Seal] {
         var seals: [Seal] = []
         for (index, standing) in standings.enumerated() {
@@ -111,7 +112,7 @@ extension ReplicatedStore {
         return seals.sorted { $0.replica < $1.replica }
     }
 
-    /// Records which replicas a live peer has closed, and its counters for them.
+    /// Records which replicas a live peer considers to have left, and its counters for them.
     mutating func observe(closed: [Closing], version: VersionVector, of replica: ReplicaID) {
         guard let position = replicas.position(of: replica), position != 0 else { return }
         closings[position] = [:]
@@ -127,13 +128,13 @@ extension ReplicatedStore {
         }
     }
 
-    /// Seals the replicas that are ready, if that is this replica's task.
+    /// Seals the departed replicas whose last counter all live replicas agree on, if this replica has the lowest id among them.
     ///
-    /// - Returns: The delta for the other replicas and the durable log; nil if nothing was sealed.
+    /// - Returns: the delta for the other replicas and the durable log; nil if nothing was sealed.
     package mutating func seal(at now: Now) -> Delta? {
         noteSuccessions()
         let live = standings.indices.filter { isLive($0) }
-        // A replica that knows no other live one can't tell which changes others have seen.
+        // Don't seal while no other live replica is known, because this one can't tell which changes others have seen.
         guard live.count > 1 else { return nil }
         guard live.allSatisfy({ $0 == 0 || replica < replicas.names[$0] }) else { return nil }
         var dots: [Dot] = []
@@ -168,7 +169,8 @@ extension ReplicatedStore {
         }
     }
 
-    /// A replica that has seen a seal has seen all changes of the sealed replica, though later deltas don't state that.
+    /// Extends a replica's causal context by the seals that it has seen. Seeing a seal implies seeing all changes of the sealed
+    /// replica, although later deltas don't state that.
     mutating func followSeals(_ replica: Int) {
         var hasMore = true
         while hasMore {
@@ -178,13 +180,13 @@ extension ReplicatedStore {
                     index >= contexts[replica].count || contexts[replica][index] < counter
                 else { continue }
                 raiseContext(of: replica, index, to: counter)
-                // The sealed replica may have sealed another.
+                // Repeat, because the sealed replica may itself have sealed another.
                 hasMore = true
             }
         }
     }
 
-    /// Retires the sealed replicas whose end every live replica has seen.
+    /// Retires the sealed replicas whose seal every live replica has seen.
     mutating func retire() {
         for other in standings.indices.dropFirst() where isLive(other) { followSeals(other) }
         for (index, standing) in standings.enumerated() {
@@ -200,14 +202,15 @@ extension ReplicatedStore {
         if standings.count(where: { $0.isRetired }) >= retiredInUse + retiredMaximum { sweep() }
     }
 
-    /// Versions omit a retired replica, so no digest would ever show that a peer has seen that replica's seals.
+    /// Retires the replicas that were sealed by a retired replica. Version vectors omit retired replicas, so no digest would ever
+    /// show that a peer has seen those seals.
     private mutating func retireSealsOfRetired() {
         for (index, standing) in standings.enumerated() {
             guard case .sealed(let by, _, let time) = standing, standings[by.replica].isRetired else {
                 continue
             }
             markRetired(index, time)
-            // The replica that is now retired may have sealed another.
+            // Start over, because the newly retired replica may itself have sealed another.
             return retireSealsOfRetired()
         }
     }
@@ -216,15 +219,15 @@ extension ReplicatedStore {
         dot.replica < counters.count && counters[dot.replica] >= dot.counter
     }
 
-    /// Retires a replica that all live replicas have fully seen. Departed replicas may have ended before that, with deltas still
-    /// in flight; those deltas state their own context.
+    /// Retires a replica whose changes all live replicas have seen, and raises their contexts. Departed replicas may have stopped
+    /// earlier, with deltas still in flight; those deltas state their own context.
     private mutating func retire(_ index: Int, _ time: HybridTime) {
         markRetired(index, time)
         for other in contexts.indices where isLive(other) { raiseContext(of: other, index, to: .max) }
     }
 
-    /// Marks a replica as retired without raising contexts, as when another store reports it. A live replica whose disk has lost
-    /// data may not have seen all of it; its first delta states its context.
+    /// Marks a replica as retired without raising any causal contexts, as when another store reports it. A live replica whose
+    /// disk has lost data may not have seen all its changes; that replica's first delta states its context.
     mutating func markRetired(_ index: Int, _ time: HybridTime) {
         standings[index] = .retired(time: time)
         lastSeal = max(lastSeal, time)
@@ -232,7 +235,7 @@ extension ReplicatedStore {
         closings[index] = nil
     }
 
-    /// Forgets the names of retired replicas of which no dot is left, which frees their indices.
+    /// Forgets the retired replicas that no stored dot (change id) refers to, which frees their indices.
     mutating func sweep() {
         var isUsed = [Bool](repeating: false, count: seen.count)
         for entry in entries.entries { entry.value.forEachDot { isUsed[$0.replica] = true } }
@@ -241,7 +244,7 @@ extension ReplicatedStore {
             guard case .retired(let time) = standing, !hasEarlier(index) else { continue }
             if !isAnyoneExpected || !isOnlyName(index) { forget(index, time) }
         }
-        // Scanning everything is worth it for several at once only.
+        // Remember how many retired replicas remain, because another full scan is worthwhile only after several more are retired.
         retiredInUse = standings.count { $0.isRetired }
     }
 
@@ -252,7 +255,8 @@ extension ReplicatedStore {
         }
     }
 
-    /// Whether an earlier epoch isn't yet fully seen by all. It would count as forgotten along with this one.
+    /// Returns whether an earlier epoch of the replica isn't yet fully seen by all. Forgetting this epoch would make that one
+    /// count as forgotten too.
     private func hasEarlier(_ index: Int) -> Bool {
         let name = replicas.names[index]
         return standings.indices.contains {

@@ -1,10 +1,10 @@
 // Garbage collection of metadata that every replica has seen: see `Unsettled`.
 
 extension ReplicatedStore {
-    /// Records the version that another replica reports.
+    /// Records the version vector that another replica reports.
     ///
-    /// The report counts only once all of that replica's own changes up to it are here: only its later removals have observed
-    /// that version.
+    /// The report is ignored until all of that replica's own changes up to it have arrived, because only its later removals have
+    /// observed that version.
     package mutating func observe(_ version: VersionVector, of replica: ReplicaID) {
         guard let position = intern(replica), position != 0, seen[position] >= version[replica] else {
             return
@@ -16,7 +16,8 @@ extension ReplicatedStore {
             raiseContext(of: position, other, to: entry.counter)
         }
         if hasSeenAll(version) {
-            // The peer has then seen the seals too, the last of which is by a replica that isn't retired.
+            // A peer that has seen everything has also seen the retired replicas' seals, the last of which is by a replica that
+            // isn't retired.
             for (other, standing) in standings.enumerated() where standing.isRetired {
                 raiseContext(of: position, other, to: .max)
             }
@@ -24,14 +25,14 @@ extension ReplicatedStore {
         settle()
     }
 
-    /// Whether a version covers every change seen here.
+    /// Returns whether a version vector covers every change that this store has seen.
     private func hasSeenAll(_ version: VersionVector) -> Bool {
         seen.indices.allSatisfy {
             seen[$0] == 0 || !standings[$0].hasContext || version[replicas.names[$0]] >= seen[$0]
         }
     }
 
-    /// Collects settled metadata, and drops logged deltas that every replica has.
+    /// Garbage-collects the metadata and logged deltas that every replica has seen.
     package mutating func settle() {
         noteSuccessions()
         for index in seen.indices { log.drop(of: index, upTo: stableCounter(of: index)) }
@@ -42,7 +43,7 @@ extension ReplicatedStore {
                     of: index, upTo: stableCounter(of: index, besides: away), leaving: absentLogBytesMaximum)
             }
         }
-        // After the logs, so that a peer that needs a retired replica's changes finds none.
+        // Retire replicas after trimming the logs, so that a peer that needs a retired replica's changes finds none.
         retire()
         if away.isEmpty { unsettled.reopen() }
         for _ in 0..<2 {
@@ -60,7 +61,7 @@ extension ReplicatedStore {
         }
     }
 
-    /// The counter of a replica that every other is known to have seen.
+    /// Returns the highest counter of a replica that all other live replicas, except those in `away`, are known to have seen.
     private func stableCounter(of index: Int, besides away: Set<Int> = []) -> UInt64 {
         var least = seen[index]
         for other in seen.indices.dropFirst() where isLive(other) && !away.contains(other) {
@@ -83,7 +84,8 @@ extension ReplicatedStore {
         changeEntry(at: index) { $0.forget() }
     }
 
-    /// While some replicas are away, drops only the hollow sums of present ones. The key's other metadata stays.
+    /// Garbage-collects a key while some replicas are absent: drops only the fully removed sums of present replicas, and retains
+    /// its other metadata.
     private mutating func forget(_ key: ByteString, besides away: Set<Int>) {
         guard let index = entries.index(of: key), !entries[index].value.isPlain else { return }
         let present = Set(standings.indices.filter { isLive($0) && !away.contains($0) })
@@ -100,7 +102,7 @@ extension Entry.Contents {
         if kind == nil { expiry = nil }
     }
 
-    /// Hollow sums of these replicas.
+    /// Drops the fully removed sums of the replicas that `isOf` selects.
     fileprivate mutating func forget(of isOf: (Int) -> Bool) {
         string?.forget(of: isOf)
         if string?.isEmpty ?? false { string = nil }

@@ -1,32 +1,32 @@
-// The replicated state under `consistency: eventual`.
+// The replicated state for `consistency: eventual`, a delta-based CRDT.
 //
 // Theory of operation
 //
-//   Every replica numbers its own changes, and every other joins them in that order and after what they
-//   depend on. So one version vector says what a replica has seen, of the whole keyspace; a change that it
-//   covers and that is in no cell has been removed. There are no tombstones.
+//   Every replica numbers its own changes, and every other replica joins them in that order, after their dependencies. So one
+//   version vector describes what a replica has seen of the whole keyspace, and a change that the vector covers but no cell holds
+//   has been removed. There are no tombstones.
 //
-//   `commit` makes a delta from the changes of local commands. `join` takes another replica's delta, at once or when its
-//   dependencies have arrived, and returns the mutations that bring the keyspace up to date. Two stores whose vectors are equal
-//   are equal, and so are their state hashes.
+//   `commit` creates a delta from the changes of local commands. `join` applies another replica's delta, immediately or when its
+//   dependencies have arrived, and returns the mutations that bring the keyspace up to date. Two stores with equal version
+//   vectors are equal, and so are their state hashes.
 //
-//   For each replica the store also keeps its context: the changes that it had seen when it last wrote, and that its removals
-//   have therefore observed. The minimum of all contexts is causally stable, so hollow sums and the expiries of deleted keys
-//   below it can be forgotten.
+//   For each replica the store also tracks its causal context: the changes that it had seen when it last wrote, and that its
+//   removals have therefore observed. The minimum of all contexts is causally stable, so fully removed (hollow) sums and the
+//   expiries of deleted keys below it can be discarded.
 //
-//   Nothing here iterates over a dictionary where the order could show: hash seeds differ by process.
+//   No code here iterates over a dictionary if the order could be observable, because hash seeds differ by process.
 
 import Primitives
 
 package struct ReplicatedStore: Sendable {
-    /// The entries by key. A copy of the store, as for a snapshot, shares all pages but those that change meanwhile.
+    /// The entries by key. A copy of the store, such as a snapshot, shares all pages except those that change afterwards.
     var entries: HashTable<Entry>
-    /// The sum of their footprints.
+    /// The total memory footprint of the entries, in bytes.
     var entryBytes = 0
     var replicas = ReplicaTable()
     /// The highest counter seen from each replica, by replica index. Index 0 is this replica.
     var seen: [UInt64] = [0]
-    /// The counters that each replica is known to have seen, by replica index.
+    /// Each replica's causal context (the counters that it is known to have seen), by replica index.
     var contexts: [[UInt64]] = [[]]
     package var clock = HybridLogicalClock()
     package internal(set) var log = DeltaLog()
@@ -34,64 +34,66 @@ package struct ReplicatedStore: Sendable {
     var unsettled = Unsettled()
     /// Indices of the replicas whose counters have advanced since the last local delta.
     var advancedReplicas: [Int] = []
-    /// Hidden keys, each with the time at which this replica stops waiting for another to delete it; in order of time.
+    /// The locally expired keys, each with the time at which this replica stops waiting for another to delete it, in order of time.
     var hidden: [(due: WallTime, key: ByteString)] = []
     /// Each replica's lifecycle, by replica index.
     var standings: [ReplicaLifecycle] = [.live]
-    /// The counters that each live replica last reported for the replicas that it has closed. Both keys are replica indices.
+    /// The counters that each live replica last reported for the replicas that it considers to have left. Both keys are replica
+    /// indices.
     var closings: [Int: [Int: UInt64]] = [:]
     var absences = Absences()
-    /// The bytes of log that are kept for absent replicas.
+    /// The maximum number of log bytes that are retained only for absent replicas.
     package var absentLogBytesMaximum = Limits.absentLogBytesMaximum
-    /// The latest seal that is seen, and the latest whose replica is unknown now.
+    /// The time of the latest seal that this store has seen, and (`horizon`) that of the latest seal whose replica has since been
+    /// forgotten.
     package internal(set) var lastSeal = HybridTime(raw: 0)
     package internal(set) var horizon = HybridTime(raw: 0)
-    /// The highest forgotten epoch of each known replica.
+    /// The highest forgotten epoch of each known replica, by replica hash.
     var forgotten: [UInt64: UInt32] = [:]
-    /// Replicas that won't come back in any epoch; as long as one of their names is known.
+    /// The hashes of permanently removed replicas. Each is retained as long as one of its epochs is known.
     var removed: Set<UInt64> = []
-    /// A sweep for dots is worthwhile once the retired replicas exceed `retiredInUse` by this number.
+    /// The number of retired replicas beyond `retiredInUse` at which the store is scanned for replicas that can be forgotten.
     var retiredMaximum = Limits.retiredReplicasKept
-    /// Retired replicas that had dots left.
+    /// The number of retired replicas that were still needed after the last scan.
     var retiredInUse = 0
-    /// The time of this replica's first change, in any epoch; zero: there is none.
+    /// The time of this replica's first change in any epoch; zero if it has made none.
     package internal(set) var birth = HybridTime(raw: 0)
     package internal(set) var statistics = Statistics()
     /// Mutations that correct the keyspace after a commit: for a floating-point sum that rounds differently here, or a sum that
     /// overflowed 64 bits.
     package var corrections: [Mutation] = []
-    /// The last delta of our own, encoded.
+    /// The encoding of this replica's most recent delta.
     package internal(set) var committed: [UInt8] = []
-    /// The beginning of the next commit, up to a megabyte; see `absorb`.
+    /// The draft of the next commit, which holds up to a megabyte of staged strings; see `absorb`.
     var open: Draft?
     /// A reusable buffer for the next draft's strings.
     var room = CompactWriter()
-    /// Deltas of others that were joined, encoded, in order, until they are taken for the durable log.
+    /// The encoded deltas that were joined, in order, until they are collected for the durable log.
     package var joined: [[UInt8]] = []
     /// Pending follow-up changes for keys on which remote and local changes conflicted; see `amend`.
     var amendments: [ByteString: Amendment] = [:]
-    /// Lists may have reimported elements; see `HybridTime.isReimported`.
+    /// Whether lists may have elements from `mesh state import --anew`; see `HybridTime.isReimported`.
     var hasReimportedLists = false
-    /// Until `restored`, this replica's own deltas are joined too, from the durable log.
+    /// Whether the durable log is being replayed. Until `restored` is called, this replica's own deltas are joined too.
     var isRestoring = false
     @PlantedDefect package var mutant: Mutant
 
     /// Deliberate defects that the tests must detect.
     package enum Mutant: DefectKind {
         case none
-        /// A delta is joined without those that it depends on.
+        /// A delta is joined without waiting for its dependencies.
         case ignoresDependencies
-        /// A removal takes away what it hasn't seen.
+        /// A removal also deletes changes that it hasn't seen.
         case removesUnseen
-        /// The vector of a reconciliation is taken over before its contents.
+        /// A reconciliation's version vector is adopted before its contents are merged.
         case advancesEarly
-        /// Duplicates are joined again.
+        /// Duplicate deltas are joined again.
         case joinsTwice
-        /// A replica that left is sealed without asking who knows more of it.
+        /// A departed replica is sealed without checking whether others have more of its changes.
         case sealsAlone
-        /// A sealed replica is retired though others haven't seen the seal.
+        /// A sealed replica is retired although others haven't seen the seal.
         case retiresEarly
-        /// Changes of a replica that was forgotten are new ones.
+        /// Changes of a forgotten replica are treated as new.
         case recallsForgotten
         /// Conflicts cause no follow-up changes; see `amend`.
         case neverAmends
@@ -107,8 +109,8 @@ package struct ReplicatedStore: Sendable {
     }
 
     /// - Parameters:
-    ///   - replica: must never have been used since an unclean end; see `ReplicaID.epoch`.
-    ///   - hash: keyed with a secret that clients don't know.
+    ///   - replica: this replica's id, which must not have been used since an unclean shutdown; see `ReplicaID.epoch`.
+    ///   - hash: the hash function for keys, seeded with a secret that clients don't know.
     init(replica: ReplicaID, hash: SeededHash) {
         entries = HashTable(hash: hash)
         _ = replicas.intern(replica)
@@ -116,7 +118,7 @@ package struct ReplicatedStore: Sendable {
 
     package var replica: ReplicaID { replicas.names[0] }
 
-    /// The changes that this store has seen.
+    /// The version vector of the changes that this store has seen.
     package var version: VersionVector {
         var vector = VersionVector()
         for (index, counter) in seen.enumerated() where counter > 0 && !standings[index].isRetired {
@@ -127,7 +129,7 @@ package struct ReplicatedStore: Sendable {
 
     package var keyCount: Int { entries.count }
 
-    /// The index of a replica, whether it was known or not. Nil: there is no room for one more.
+    /// Returns a replica's index, registering the replica if it is new. Returns nil if the table is full.
     mutating func intern(_ replica: ReplicaID) -> Int? {
         if let position = replicas.position(of: replica) { return position }
         guard let position = replicas.intern(replica) else { return nil }
@@ -142,9 +144,9 @@ package struct ReplicatedStore: Sendable {
 }
 
 extension ReplicatedStore {
-    /// Applies an operation whose turn it is.
+    /// Applies an operation whose dependencies have all been applied.
     ///
-    /// - Parameter mutations: gets what the keyspace must be told.
+    /// - Parameter mutations: receives the mutations that the keyspace must apply.
     mutating func apply(_ change: Change, _ mutations: inout [Mutation]) {
         switch change.operation.action {
         case .deleteAll: return deleteAll(change, &mutations)
@@ -171,7 +173,7 @@ extension ReplicatedStore {
         if changeEntry(at: index, { $0.apply(change, &mutations) }) { note(entries[index].value, key) }
     }
 
-    /// - Returns: false where nothing is left of the entry, which is then removed.
+    /// Modifies an entry's contents. Returns false if the entry became empty, in which case it is removed.
     @discardableResult
     mutating func changeEntry(at index: Int, _ body: (inout Entry.Contents) -> Void) -> Bool {
         entryBytes -= entries[index].value.footprint
@@ -184,7 +186,7 @@ extension ReplicatedStore {
         return true
     }
 
-    /// Remembers a key with metadata to collect once every replica has seen it.
+    /// Tracks the key for garbage collection if its entry has invisible metadata.
     private mutating func note(_ entry: Entry, _ key: ByteString) {
         guard !entry.isPlain, entry.contents.isUnsettled else { return }
         unsettled.insert(key)
@@ -193,7 +195,7 @@ extension ReplicatedStore {
     private mutating func deleteAll(_ change: Change, _ mutations: inout [Mutation]) {
         var one = Operation(key: change.operation.key, action: .delete([]))
         var fine: [Mutation] = []
-        // Plain strings simply go; from the last on, so that no entry moves that is yet to be looked at.
+        // Remove plain strings directly. Iterate backwards, so that a removal doesn't move an entry that hasn't been visited yet.
         for index in (0..<entries.count).reversed() where amendments.isEmpty {
             guard let dot = entries[index].value.plain?.dot, change.context.covers(dot) else { continue }
             if change.reports { fine.append(.delete(entries[index].key)) }
@@ -212,11 +214,11 @@ extension ReplicatedStore {
     }
 }
 
-/// Keys with invisible data, in two generations. The first is collected once every replica has seen the changes that this one had
-/// seen when the generation was closed.
+/// The keys with invisible data that awaits garbage collection, in two generations. The older generation is collected once every
+/// replica has seen the changes that this replica had seen when the generation was closed.
 struct Unsettled: Sendable {
     private(set) var open: Set<ByteString> = []
-    /// Keys that wait for replicas that are away.
+    /// The keys whose garbage collection is waiting for absent replicas.
     private(set) var kept: Set<ByteString> = []
     private(set) var closed: [ByteString] = []
     private(set) var bound: [UInt64] = []
@@ -225,7 +227,7 @@ struct Unsettled: Sendable {
 
     mutating func keep(_ key: ByteString) { kept.insert(key) }
 
-    /// Resumes collection once all absent replicas are back.
+    /// Resumes garbage collection of the deferred keys, once all absent replicas are back.
     mutating func reopen() {
         guard !kept.isEmpty else { return }
         open.formUnion(kept)

@@ -1,16 +1,16 @@
-// How deltas reach the other replicas.
+// The gossip protocol that delivers deltas to the other replicas.
 //
 // Theory of operation
 //
-//   Each replica pushes its own deltas to every peer as they are made, from its log, in order, with a bounded
-//   number of bytes unacknowledged; a peer that is slow is simply further behind in the log. Another's deltas are relayed only to a peer that lacks them for longer, or whose
-//   origin we can't see.
+//   Each replica pushes its own deltas from its log to every peer, in order and as they are created, with a bounded number of
+//   unacknowledged bytes; a slow peer is simply further behind in the log. Other replicas' deltas are relayed only to a peer that
+//   has lacked them for a while, or if their origin isn't connected to this replica.
 //
-//   Once a second, and when they meet, two peers exchange what they have seen (a digest). A peer without progress since its previous
-//   digest has lost deltas, which are sent again from there. Changes that the log no longer holds come by state transfer.
-//   `GossipPace` bounds digests and repairs where there are many peers.
+//   Once a second, and when they connect, two peers exchange digests of what they have seen. A peer without progress since its
+//   previous digest has lost deltas, which are sent again from that point. Changes that the log no longer holds are sent by state
+//   transfer. `GossipPace` limits digests and repairs if there are many peers.
 //
-//   The layer beneath may lose, double and reorder messages. Effects are to be done in order.
+//   The transport may lose, duplicate and reorder messages. The caller must perform the effects in order.
 
 import Primitives
 
@@ -21,23 +21,23 @@ package struct StateGossip: Sendable {
         case message(from: InstanceID, [UInt8])
         /// The store has committed one or more deltas.
         case committed
-        /// `nextDeadline` has come.
+        /// The time `nextDeadline` has been reached.
         case deadline
     }
 
     package enum Effect: Equatable, Sendable {
         case send(InstanceID, [UInt8])
-        /// Another replica's delta has been joined: for the durable log, before `apply`.
+        /// Append this joined delta to the durable log, before performing the following `apply`.
         case joined([UInt8])
-        /// The whole state of the store is to be made durable: it was reconciled.
+        /// Persist the store's whole state, because it was merged with another replica's.
         case reconciled
         /// A state transfer couldn't tell whether these values were deleted, and has kept them.
         case kept(DoubtfulValues)
         case apply([Mutation])
-        /// A peer knows more of our changes: see `acknowledgements`.
+        /// A peer may have acknowledged more of this replica's changes; see `acknowledgements`.
         case acknowledged
         case refused(InstanceID, GossipRefusal)
-        /// A peer refuses this replica's messages; if permanent, even after a restart.
+        /// A peer rejects this replica's messages. If `isPermanent`, it will do so even after a restart.
         case refusedBy(InstanceID, isPermanent: Bool)
     }
 
@@ -50,25 +50,26 @@ package struct StateGossip: Sendable {
     }
 
     package internal(set) var statistics = Statistics()
-    /// Sorted by id.
+    /// The connected peers, sorted by id.
     var peers: [Peer] = []
     package internal(set) var nextDeadline: MonotonicTime?
     var sessions: UInt64 = 0
     var turns = Turns()
-    /// Digests that were made.
+    /// The number of digests sent so far, which provides their sequence numbers.
     var digests: UInt64 = 0
 
     /// The group that these replicas belong to.
     let group: StateGroup?
-    /// Deltas of so many elements aren't joined at once, but left in `deferred` for the owner to `join`.
+    /// The number of elements from which a delta isn't joined immediately, but is left in `deferred` for the caller to `join`.
     var largeElements = Int.max
     var deferred: (deltas: [[UInt8]], peer: InstanceID)?
     /// See `LargeWork.isSnapshotRunning`.
     var isSnapshotRunning = false
-    /// The highest epoch of this replica of which a peer has changes that this run didn't make, if it isn't an earlier one.
+    /// The highest current or later epoch of this replica for which a peer has changes that this process didn't make; nil if
+    /// there is none.
     private(set) var usedEpoch: UInt32?
 
-    /// Up to so many peers, all of them repair a peer at each of its digests.
+    /// The number of peers up to which every replica sends repairs to a peer at each of its digests.
     package var fewPeers = Limits.gossipFewPeers
 
     package init(group: StateGroup? = nil) { self.group = group }
@@ -79,7 +80,7 @@ package enum GossipRefusal: Error, Equatable, Sendable {
     case join(JoinError)
     case unknownPeer
     case tooManyPeers(maximum: Int)
-    /// A replica of another workload or trust domain; nil: of none.
+    /// The peer belongs to another workload or trust domain. A nil group means that it belongs to none.
     case otherGroup(StateGroup?, own: StateGroup?)
 }
 
@@ -98,7 +99,7 @@ extension StateGossip {
         }
     }
 
-    /// How many peers have a change of our own, and all before it.
+    /// Returns the number of peers that have this replica's changes up to and including `counter`.
     package func acknowledgements(of counter: UInt64, store: ReplicatedStore) -> Int {
         peers.count { $0.known[store.replica] >= counter }
     }
@@ -135,7 +136,7 @@ extension StateGossip {
         }
     }
 
-    /// Without a number, so that two digests are equal if they say the same.
+    /// Returns the store's digest without a sequence number, so that digests with the same contents compare equal.
     func digest(_ store: ReplicatedStore) -> GossipMessage.Digest {
         GossipMessage.Digest(
             group: group, replica: store.replica, version: store.version, wantsAnswer: false, number: 0,
@@ -185,7 +186,7 @@ extension StateGossip {
             return receiveDigest(digest, index, &store, now, &effects)
         }
         if case .refused(let name, let isPermanent) = message {
-            // Ignore a late refusal of an earlier name.
+            // Ignore a late refusal that refers to an earlier id of this replica.
             guard name == store.replica else { return }
             peers[index].refuses = true
             return effects.append(.refusedBy(id, isPermanent: isPermanent))
@@ -213,7 +214,7 @@ extension StateGossip {
         _ digest: GossipMessage.Digest, _ index: Int, _ store: inout ReplicatedStore, _ now: Now,
         _ effects: inout [Effect]
     ) {
-        // An older digest that arrives late may name replicas that have been forgotten since.
+        // Ignore an older digest that arrives late, because it may list replicas that have been forgotten since.
         guard digest.number > peers[index].digestNumber else { return }
         peers[index].digestNumber = digest.number
         let replica = digest.replica
@@ -224,7 +225,7 @@ extension StateGossip {
             return
         }
         if let epoch = store.usedEpoch(in: digest) {
-            // The disk has forgotten changes of its own: their numbers must not be used again.
+            // This replica's disk has lost some of its own changes, so their counters must not be used again.
             usedEpoch = max(usedEpoch ?? 0, epoch)
             return effects.append(.refused(peers[index].id, .join(.impostor(store.replica))))
         }
@@ -247,14 +248,14 @@ extension StateGossip {
         if let departed = store.missedSeal(in: digest) { send(.truncated(departed), index, &effects) }
     }
 
-    /// Whether another epoch of the replica still speaks here. A copy of its disk then runs beside it, and admitting that one
-    /// would end the original. A replica that has only restarted is admitted by one of its next digests.
+    /// Returns whether another epoch of the replica is still active as a peer. The new one then runs from a copy of its disk, and
+    /// admitting it would evict the original. A replica that has merely restarted is admitted at one of its next digests.
     private mutating func hasRunningNamesake(
         _ replica: ReplicaID, _ store: ReplicatedStore, _ now: Now, _ effects: inout [Effect]
     ) -> Bool {
         for (index, peer) in peers.enumerated() {
             guard let other = peer.replica, other.hash == replica.hash, other != replica else { continue }
-            // The silence of a quiet peer says nothing until it was asked.
+            // Ask a quiet peer for a digest first, because its silence means nothing until it has been asked.
             let mayBeQuiet: Bool = peer.pace.isQuiet && peers.count > fewPeers
             if mayBeQuiet, peer.pace.askedAt == nil {
                 tell(digest(store), wantsAnswer: true, index, now, &effects)
@@ -311,7 +312,7 @@ extension StateGossip {
             do throws(JoinError) { mutations += try store.join(delta, at: now) } catch {
                 effects.append(.refused(peers[index].id, .join(error)))
                 if case .disputedEnd = error { fetchState(index, store, now, &effects) }
-                // The following deltas depend on this one, and all are sent again.
+                // Stop here, because the following deltas depend on this one. All of them will be sent again.
                 break
             }
             origins[delta.origin] = store.hasAll(of: delta.origin) ? delta.to : 1
