@@ -67,10 +67,10 @@ struct DecimalTextTests {
     func sums() {
         for (a, b, sum) in [
             ("10.50", "0.1", "10.6"), ("5.0e3", "2.0e2", "5200"), ("0", "-1.5", "-1.5"), ("1", "1", "2"),
-            ("3", "1.000000000000000005", "4.000000000000000005"),
+            ("3", "1.000000000000000005", "4.00000000000000001"),
         ] {
             let total = ExtendedDouble(ByteString(a))! + ExtendedDouble(ByteString(b))!
-            #expect(total.text == ByteString(sum) || a == "3", "\(a) + \(b) = \(total.text.text)")
+            #expect(total.text == ByteString(sum), "\(a) + \(b) = \(total.text.text)")
         }
         #expect(ExtendedDouble("nan") == nil && ExtendedDouble("abc") == nil)
         #expect(ExtendedDouble("inf")?.isFinite == false)
