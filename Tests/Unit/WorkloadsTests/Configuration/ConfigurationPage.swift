@@ -11,12 +11,32 @@ enum ConfigurationPage {
             "| --- | --- | --- | --- | --- | --- |",
         ]
         lines += ConfigurationKey.all.map(row)
+        lines += ConfigurationKey.all.flatMap { section($0.name, $0.explanation) }
         lines += [""] + values + [""]
         lines += ["| key | example | |", "| --- | --- | --- |"]
         lines += NodeConfigurationKey.all.map {
-            "| `\($0.name)` | `[\"\($0.example)\"]` | \($0.explanation) |"
+            "| `\($0.name)` | `[\"\($0.example)\"]` | \(cell($0.name, $0.explanation)) |"
         }
+        lines += NodeConfigurationKey.all.flatMap { section($0.name, $0.explanation) }
         return lines.joined(separator: "\n") + "\n"
+    }
+
+    /// A longer explanation is hard to read in a table, so it continues in a section of its own.
+    private static let cellWordsMaximum = 60
+
+    private static func cell(_ name: String, _ explanation: String) -> String {
+        guard explanation.split(separator: " ").count > cellWordsMaximum else { return explanation }
+        return "\(sentences(of: explanation)[0]) [Details](#\(name))"
+    }
+
+    private static func section(_ name: String, _ explanation: String) -> [String] {
+        guard explanation.split(separator: " ").count > cellWordsMaximum else { return [] }
+        let parts = sentences(of: explanation)
+        return ["", "### `\(name)`", "", parts[0], ""] + parts.dropFirst().map { "- \($0)" }
+    }
+
+    private static func sentences(of text: String) -> [String] {
+        text.replacing(". ", with: ".\n").split(separator: "\n").map(String.init)
     }
 
     private static func row(_ key: ConfigurationKey) -> String {
@@ -37,7 +57,7 @@ enum ConfigurationPage {
             }
         let cells = [
             "`\(key.name)`", "`\(example)`", standard(key), key.flag.map { "`\($0.name)`" } ?? "",
-            key.form == .schema ? "" : change, key.explanation,
+            key.form == .schema ? "" : change, cell(key.name, key.explanation),
         ]
         return "| " + cells.map { $0.replacing("|", with: "\\|") }.joined(separator: " | ") + " |"
     }
