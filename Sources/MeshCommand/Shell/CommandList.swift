@@ -13,26 +13,20 @@ enum CommandList {
         mesh runs compose files and other programs on one or more machines.
 
         COMMON COMMANDS:
-          plan, apply         Check a compose file; run it and keep it running.
-          ps, status, logs    Show services, their health and their logs.
-          exec, run           Run a command in a service, or in a one-off instance.
-          stop, restart, rm   Stop, restart or remove services.
-          rollback            Undo the last apply.
-          why, check          Explain refused connections; check this machine.
-          invite, join        Add a machine.
+          plan       Check how a compose file would run.
+          apply      Run a compose file, and keep it running.
+          compose    Run docker compose's commands, such as up -d and down.
+          ps         List services and their health.
+          logs       Show the output of services.
+          exec       Run a command in a service.
+          rollback   Undo the last apply.
+          why        Explain why a connection was refused or a service is waiting.
+          check      Check this machine and your data's protection.
+          invite     Create a token with which another machine can join.
+          join       Add this machine, using that token.
+          hosts      List, drain and remove machines.
+          volume     List, move, back up and restore volumes.
 
-        MANAGEMENT COMMANDS:
-          hosts               List, add, drain, label, back up and remove machines.
-          policy              Manage access rules, locks and traffic splits.
-          state               Back up, restore and repair the Redis-compatible store.
-          image               Pull, import, update and remove images.
-          volume              List, copy, move, back up and restore volumes.
-
-        OTHER COMMANDS:
-          watch:    top page history alerts metrics records bundle socket version
-          network:  flows edges explain ping forward site tap trace whois drill
-          setup:    upgrade eject config reload shutdown trust identity node completion
-          compose:  up down start pull build cp compose prune-docker
         Run mesh help COMMAND for details, or mesh help all to list all commands.
 
         """
