@@ -5,6 +5,7 @@ import Glibc
 import HostClient
 import HostSupport
 import Identity
+import Primitives
 import Workloads
 
 struct Reload: Command {
@@ -51,7 +52,7 @@ struct Reload: Command {
                 let changed = answer.json?["changed"].list.compactMap(\.text) ?? []
                 outcomes.add(
                     instance,
-                    changed.isEmpty ? "nothing changed" : "took over \(changed.joined(separator: ", "))",
+                    changed.isEmpty ? "nothing changed" : .updatedInPlace(changed),
                     ["changed": .list(changed.map(JSON.text))])
             case .success(let answer):
                 let reason = answer.text.isEmpty ? "status \(answer.status)" : answer.text

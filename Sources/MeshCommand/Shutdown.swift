@@ -2,6 +2,7 @@ import ArgumentParser
 import Deployments
 import HostClient
 import HostSupport
+import Primitives
 
 struct Shutdown: Command {
     static let configuration = CommandConfiguration(
@@ -21,9 +22,10 @@ struct Shutdown: Command {
         var outcomes = Outcomes(json: options.json)
         for (instance, result) in zip(instances, results) {
             switch result {
-            case .success(let answer) where answer.isOK: outcomes.add(instance, "is ending")
+            case .success(let answer) where answer.isOK:
+                outcomes.add(instance, OutcomeText("stopping", json: "is ending"))
             // Treat an instance that exited before it could answer as a success.
-            case .failure(.gone): outcomes.add(instance, "has ended")
+            case .failure(.gone): outcomes.add(instance, OutcomeText("already stopped", json: "has ended"))
             case .success(let answer):
                 outcomes.fail(
                     instance,

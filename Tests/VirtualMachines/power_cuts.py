@@ -19,7 +19,7 @@ def during_writes_and_apply(site):
         open_shop(login, port)
         for name, keys in STATES.items():
             login.write(f"{name}.yaml", f"mesh: 1\nworkload: {name}\ncommand: [sleep, infinity]\n{keys}\n")
-        login.run("mesh apply strong.yaml always.yaml", "always: runs")
+        login.run("mesh apply strong.yaml always.yaml", "always: running")
         login.run("cd shop && sed -i 's/echo Orders:/echo Second:/' compose.yaml && mesh apply")
         login.run("sed -i s/Second/Third/ shop/compose.yaml")
     # The application's own files and the edited compose files aren't mesh's to flush.
@@ -82,7 +82,7 @@ def during_copy_and_move(site):
     # The home has changed by then, so the former home will give up its files.
     move = b.start("mesh volume move shop/data a")
     output = ""
-    while "is being started" not in output:
+    while "is starting" not in output:
         line = move.stdout.readline()
         output += line
         if not line:

@@ -121,7 +121,7 @@ def reboot(site):
         open_shop(login, port)
         home = login.run("pwd")
         login.write("saver.yaml", f'mesh: 1\nworkload: saver\nfolder: {home}\ncommand: [bash, saver.sh]\n')
-        login.run(f"echo {command} >saver.sh && mesh apply saver.yaml", "saver: runs")
+        login.run(f"echo {command} >saver.sh && mesh apply saver.yaml", "saver: running")
     site.machine.reboot()
     for login, port in logins:
         # No command of mesh comes first, since it would start a runner that the boot hasn't started.

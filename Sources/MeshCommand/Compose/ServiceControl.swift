@@ -177,7 +177,7 @@ struct ServiceControl {
         for name in names where !used.contains(name) {
             guard let image = store.image(name) else { continue }
             try store.remove(image)
-            lines += "\(name.familiar): is removed\n"
+            lines += "\(name.familiar): removed\n"
         }
         if !lines.isEmpty { try store.clean() }
         return lines

@@ -81,7 +81,9 @@ struct Eject: Command {
         let notes = project.notes + ejection.notes + ownFiles
         guard !options.json else {
             let steps = ejection.steps.map {
-                JSON.object(["kind": .text($0.kind), "name": .text($0.name), "outcome": .text($0.outcome)])
+                JSON.object([
+                    "kind": .text($0.kind), "name": .text($0.name), "outcome": .text($0.outcome.json),
+                ])
             }
             let facts = JSON.object([
                 "project": .text(project.name), "done": .bool(!dryRun), "steps": .list(steps),
@@ -90,7 +92,7 @@ struct Eject: Command {
             return CommandOutput(text: "\(facts)\n")
         }
         let lines =
-            ejection.steps.map { "\($0.name): \($0.outcome)" } + notes.map { "note: \($0)" }
+            ejection.steps.map { "\($0.name): \($0.outcome.text)" } + notes.map { "note: \($0)" }
             + [dryRun ? "Nothing was changed." : "Next: \(next(file))"]
         return CommandOutput(text: lines.map { Table.visible($0) + "\n" }.joined())
     }
@@ -122,7 +124,7 @@ struct Eject: Command {
 }
 
 private struct Ejection {
-    private(set) var steps: [(kind: String, name: String, outcome: String)] = []
+    private(set) var steps: [(kind: String, name: String, outcome: OutcomeText)] = []
     private(set) var notes: [String] = []
     @Boxed private var project: EjectedProject
     private let engine: DockerVolumes
@@ -146,7 +148,8 @@ private struct Ejection {
     }
 
     private mutating func tell(_ kind: String, _ name: String, _ outcome: String) {
-        steps.append((kind, name, (isDry ? "would be " : "is ") + outcome))
+        steps.append(
+            (kind, name, isDry ? "would be \(outcome)" : OutcomeText(outcome, json: "is " + outcome)))
     }
 
     mutating func carryOut() throws {
@@ -159,7 +162,13 @@ private struct Ejection {
             // Treat the copy as outdated while the project is running, because programs write to their volumes when they stop.
             if state == .current, project.isRunning { state = .other }
             guard state != .current else {
-                steps.append(("volume", volume.title, "is in docker's volume \(volume.name) already"))
+                steps.append(
+                    (
+                        "volume", volume.title,
+                        OutcomeText(
+                            "already in docker's volume \(volume.name)",
+                            json: "is in docker's volume \(volume.name) already")
+                    ))
                 continue
             }
             guard state == .missing || replaces else {
@@ -267,7 +276,7 @@ private struct Ejection {
     /// Removes this run's copies and resumes the services in mesh. Otherwise the copies would become outdated, and docker compose
     /// would start with only part of the data.
     private func goBack(after failure: CommandError) -> CommandError {
-        var facts = steps.filter { $0.kind == "aside" }.map { "\($0.name) \($0.outcome)" }
+        var facts = steps.filter { $0.kind == "aside" }.map { "\($0.name) \($0.outcome.text)" }
         do {
             try engine.clean()
             for name in made { try engine.remove(name) }

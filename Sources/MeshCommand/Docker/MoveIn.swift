@@ -189,7 +189,7 @@ struct MoveIn {
                 let image: StoredImage = try known ?? engine.docker.saveImage(id, as: name, in: store)
                 taken["\(name.full) \(id)"] = image
                 try store.noteTaken(image, as: name, for: workload.spec.workload)
-                if known == nil { lines.append("\(name.familiar): is imported from docker") }
+                if known == nil { lines.append("\(name.familiar): imported from docker") }
             }
         }
     }
@@ -241,7 +241,7 @@ struct MoveIn {
             for container in containers.reversed() where container.isRunning {
                 try engine.docker.run(["stop", container.id])
             }
-            lines.append("docker's project \(project.dockerName): is stopped, and keeps its data")
+            lines.append("docker's project \(project.dockerName): stopped; its data was kept in docker")
         }
     }
 
@@ -286,7 +286,7 @@ struct MoveIn {
             let digest: String = try engine.copy(name, to: ManagedVolume(title, in: paths), paths)
             imports.append(ImportedVolume(name: name, title: title, digest: digest))
             lines +=
-                ["\(title): is copied from docker's volume \(name)"]
+                ["\(title): copied from docker's volume \(name)"]
                 + (try VolumeRecovery.afterRestore(of: title, paths).lines)
         }
         try engine.clean()
@@ -315,7 +315,7 @@ struct MoveIn {
             var notes: KnownProjects.LocalNotes = projects.notes(on: namespace)
             notes.isEjected = true
             try? projects.record(project.identity, notes)
-            return "docker's project runs as before"
+            return "docker's project is running as before"
         } catch {
             return
                 "docker's project stays stopped (\(CommandError(error).what)); run \(RealDocker.compose) up -d "

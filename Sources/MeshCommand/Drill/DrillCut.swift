@@ -101,13 +101,13 @@ struct DrillReport {
     func text(_ figures: DrillFigures) -> String {
         let verdict =
             isClean
-            ? "no byte moved at either end after it was cut"
+            ? "no bytes moved at either end after a cut"
             : "\(bytesAfterCut) BYTES MOVED after a cut"
         return Table.visible(
             "\(workload): \(figures.samples) cuts, p50 \(DrillReport.milliseconds(figures.p50)) ms, "
                 + "p99 \(DrillReport.milliseconds(figures.p99)) ms, "
                 + "max \(DrillReport.milliseconds(figures.maximum)) ms; \(verdict); "
-                + "\(flows) real flows were open beside") + "\n"
+                + "\(flows) other flows were open during the drill") + "\n"
     }
 
     /// Returns the results as a flat JSON object.

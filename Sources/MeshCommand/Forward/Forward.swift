@@ -86,7 +86,7 @@ struct Forward: ParsableCommand {
         let address: String = parts.first.map(String.init) ?? forwarded.address.description
         let number: Int = parts.last.flatMap { Int($0) } ?? Int(port.port)
         let place: String = address.contains(":") ? "[\(address)]:\(number)" : "\(address):\(number)"
-        guard options.json else { return "\(place) leads to \(forwarded.target(from: own.namespace))\n" }
+        guard options.json else { return "forwarding \(place) to \(forwarded.target(from: own.namespace))\n" }
         let json = JSON.object([
             "address": .text(address), "port": .number(number),
             "to": .text(forwarded.callee.description), "to_port": .number(Int(forwarded.calleePort)),

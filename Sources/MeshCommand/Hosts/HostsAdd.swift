@@ -69,7 +69,7 @@ struct HostsAdd: Command {
             try machine.install(&release)
             let joined: String = try machine.membership(options.directories.paths) ?? join(machine)
             try awaitHeartbeat(of: joined)
-            machine.report("is the host \(joined)")
+            machine.report("joined as host \(joined)")
             added.append(.object(["machine": .text(host.name), "host": .text(joined)]))
         }
         return CommandOutput(text: options.json ? "\(JSON.object(["added": .list(added)]))\n" : "")

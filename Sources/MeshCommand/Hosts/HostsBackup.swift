@@ -70,7 +70,7 @@ struct HostsBackup: Command {
             "host": .text(label.host), "file": .text(file), "bytes": .number(size ?? 0),
         ])
         let text =
-            "host \(label.host) is backed up to \(file), \(Amount.bytes(size)); store the file and its "
+            "backed up host \(label.host) to \(file), \(Amount.bytes(size)); store the file and its "
             + "passphrase off this host"
         return CommandOutput(
             text: (options.json ? "\(facts)" : Table.visible(text)) + "\n",

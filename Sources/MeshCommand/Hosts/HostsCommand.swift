@@ -120,7 +120,7 @@ struct HostsPromote: Command {
         }
         return CommandOutput(
             text: isDone
-                ? "\(name) is a manager\n"
+                ? "\(name) is now a manager\n"
                 : "\(name) becomes a manager once it connects to this host, and runs this release of mesh\n")
     }
 }

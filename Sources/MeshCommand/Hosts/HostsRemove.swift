@@ -109,7 +109,7 @@ struct HostsRemove: Command {
             return answer
         }
         return CommandOutput(
-            text: "host \(host.name) is removed: all traffic to and from its programs is blocked\n"
+            text: "removed host \(host.name): all traffic to and from its programs is blocked\n"
                 + answer.text + notes + work, exitCode: answer.exitCode, warning: answer.warning)
     }
 

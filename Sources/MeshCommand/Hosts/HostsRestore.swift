@@ -174,7 +174,7 @@ struct HostsRestore: Command {
             "connected": .bool(isLinked),
         ])
         let lines =
-            ["this machine is \(label.host) in \(domain), as of \(made)"]
+            ["restored host \(label.host) of the domain \(domain) from the backup of \(made)"]
             + notes
         let warning =
             "mesh: no other host has responded yet; if \(label.host) was removed since the backup, or "

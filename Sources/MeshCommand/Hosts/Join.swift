@@ -286,20 +286,20 @@ private struct JoinReport {
 
     var text: CommandOutput {
         let domain = grant.bundle.trustDomain
-        var lines = ["this host is \(host) in \(domain), with \(inviter)"]
-        if isRenewal { lines.append("its certificate is renewed, and it keeps its data and workloads") }
+        var lines = ["joined the domain \(domain) as host \(host), through \(inviter)"]
+        if isRenewal { lines.append("this host's certificate was renewed; its data and workloads were kept") }
         lines.append(
             names.isEmpty
-                ? "it may run nothing: create the next token with --may-run"
-                : "it may run \(names.joined(separator: ", "))")
+                ? "this host may not run any workload: create the next token with --may-run"
+                : "this host may run workloads that match \(names.joined(separator: ", "))")
         if manages {
             lines.append(
-                "it is a manager: it may operate the domain, invite and remove hosts, even if \(inviter) "
+                "this host is a manager: it may operate the domain, invite and remove hosts, even if \(inviter) "
                     + "is lost"
             )
         } else if operates {
             lines.append(
-                "it may operate the domain: mesh apply, restart, stop, lock, drain and hosts remove work "
+                "this host may operate the domain: mesh apply, restart, stop, lock, drain and hosts remove work "
                     + "here for all hosts, even if \(inviter) is lost")
         }
         if let former {

@@ -78,7 +78,7 @@ struct NewMachine {
             throw CommandError("\(name) runs \(facts["system"] ?? "?")", fix: "mesh needs Linux")
         }
         report("connected, architecture \(facts["processor"] ?? "?")")
-        guard !release.isInstalled(facts) else { return report("has this release") }
+        guard !release.isInstalled(facts) else { return report("this release of mesh is already installed") }
         try release.refuse(facts, of: name)
         guard facts["user"] == "0" || facts["sudo"] != nil else {
             throw CommandError(

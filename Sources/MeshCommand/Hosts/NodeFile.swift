@@ -74,7 +74,7 @@ enum NodeFile {
         if lines.last == "" { lines.removeLast() }
         if lines.isEmpty {
             lines = [
-                "# mesh invite and mesh join write here; mesh node reload takes changes over.", "mesh: 1",
+                "# mesh invite and mesh join write here; mesh node reload applies changes.", "mesh: 1",
             ]
         }
         for ((name, before), (_, after)) in zip(lists(old), lists(new)) where before != after {

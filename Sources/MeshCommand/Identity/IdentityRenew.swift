@@ -2,6 +2,7 @@ import ArgumentParser
 import Deployments
 import HostClient
 import HostSupport
+import Primitives
 
 struct IdentityRenew: Command {
     static let configuration = CommandConfiguration(
@@ -26,7 +27,9 @@ struct IdentityRenew: Command {
             case .success(let report):
                 let end = report["valid_until"].text ?? "?"
                 outcomes.add(
-                    instance, "renewed, valid until \(end)",
+                    instance,
+                    OutcomeText(
+                        "certificate renewed, valid until \(end)", json: "renewed, valid until \(end)"),
                     ["serial": report["serial"], "valid_until": .text(end), "bundle": report["bundle"]])
             case .failure(let failure):
                 outcomes.fail(

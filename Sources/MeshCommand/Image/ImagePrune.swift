@@ -27,7 +27,7 @@ struct ImagePrune: Command {
         for image in unused {
             do throws(CommandError) {
                 if !dryRun { try store.remove(image) }
-                outcomes.add(image, dryRun ? "would be removed" : "is removed")
+                outcomes.add(image, dryRun ? "would be removed" : "removed")
             } catch { outcomes.fail(image.name, error) }
         }
         if !dryRun { try store.clean() }

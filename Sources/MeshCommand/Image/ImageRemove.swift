@@ -19,7 +19,7 @@ struct ImageRemove: Command {
             do throws(CommandError) {
                 for image in try ImageRemove.find(name, among: store.images()) {
                     try store.remove(image)
-                    outcomes.add(image, "is removed")
+                    outcomes.add(image, "removed")
                 }
             } catch { outcomes.fail(name, error) }
         }

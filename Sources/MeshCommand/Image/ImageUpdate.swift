@@ -100,14 +100,19 @@ private struct UpdateRound {
         var specs: [WorkloadSpec] = []
         for name in fetched {
             guard case .run(let old, false, _)? = try hosts.order(of: name)?.subject else {
-                outcomes.add(name, "is stopped")
+                outcomes.add(
+                    name, OutcomeText("skipped, because the workload is stopped", json: "is stopped"))
                 continue
             }
             let spec = updated(old)
             if !spec.images.differs(from: old.images) {
-                outcomes.add(name, "has the newest image")
+                outcomes.add(name, OutcomeText("image is up to date", json: "has the newest image"))
             } else if isOnce, tried(name) == Array(spec.images.text.utf8) {
-                outcomes.add(name, "is unchanged, because the newest image was tried before")
+                outcomes.add(
+                    name,
+                    OutcomeText(
+                        "not updated, because the newest image was already tried",
+                        json: "is unchanged, because the newest image was tried before"))
             } else {
                 specs.append(spec)
             }

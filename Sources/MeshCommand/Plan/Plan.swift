@@ -140,7 +140,9 @@ enum PlanReport {
             }
             text += (files.count > 1 ? Table.visible(file) + "\n" : "") + table.text + "\n"
         }
-        let counts = [("as written", 0), ("otherwise", 1), ("without effect", 2), ("refused", 3)].map {
+        let counts = [
+            ("keys supported as written", 0), ("with differences", 1), ("without effect", 2), ("refused", 3),
+        ].map {
             name, rank in
             "\(findings.count { isTold($0) && self.rank($0.fate) == rank }) \(name)"
         }

@@ -100,7 +100,7 @@ struct PolicyRollout {
         } else {
             let done = places.count(where: \.isDone)
             lines.append(
-                "\(done) of \(places.count) sidecars here enforce it after \(milliseconds) ms, "
+                "\(done) of \(places.count) sidecars on this host enforce the policy after \(milliseconds) ms, "
                     + "\(flowsCut) \(flowsCut == 1 ? "flow was" : "flows were") cut")
         }
         lines += notes

@@ -6,6 +6,7 @@ import HostSupport
 import Identity
 import Images
 import Planning
+import Primitives
 import Volumes
 import Workloads
 
@@ -99,7 +100,9 @@ final class ServiceChange: ProjectSource {
         needs.refreshBase = NewerImages(request, project.files).takeBase
         try needs.bringImages(built, among: project.files.workloads)
         var outcomes = ManagedOutcomes()
-        for workload in built { outcomes.add(workload.spec.workload, "has its image") }
+        for workload in built {
+            outcomes.add(workload.spec.workload, OutcomeText("image is ready", json: "has its image"))
+        }
         return outcomes.answer(json: request.isJSON)
     }
 

@@ -49,7 +49,7 @@ struct StateRecover: Command {
                 "\(directory)/slot-0", StateLogConfiguration(group: files, fsync: .none))
             try InitialState(kind: .strong, files: files).write(contents, to: &log, beneath: directory)
             report =
-                "\(workload) was recovered from \(slot), up to \(location); start it\n"
+                "\(workload) was recovered from \(slot), up to \(location); you can start the workload now\n"
                 + moved.map { "kept: \($0)\n" }.joined()
         }
         let json = JSON.object([

@@ -37,6 +37,6 @@ struct StateRepair: Command {
         ])
         let text = damage.map { "discarded: \($0)\n" } ?? "nothing was damaged\n"
         return CommandOutput(
-            text: options.json ? "\(json)\n" : text + "\(slot): \(opening?.last ?? 0) records are kept\n")
+            text: options.json ? "\(json)\n" : text + "\(slot): kept \(opening?.last ?? 0) records\n")
     }
 }

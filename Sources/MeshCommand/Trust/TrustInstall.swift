@@ -118,7 +118,7 @@ struct TrustInstall: Command {
             try KeyFiles.replace(paths.trustBundleFile, bundle.encoded)
         }
         var answer = try rehearsal.renew(
-            instances, "install", "the bundle number \(bundle.sequence) is in force", bundle)
+            instances, "install", "installed trust bundle version \(bundle.sequence)", bundle)
         answer.warning += left
         return answer
     }

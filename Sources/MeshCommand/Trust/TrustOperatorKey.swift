@@ -81,6 +81,6 @@ struct TrustOperatorKey: Command {
                 text:
                     "\(JSON.object(["may_place": .list(names.map { .text($0) }), "not_after": .text(end)]))\n"
             )
-            : CommandOutput(text: "this host may place \(names.joined(separator: ", ")), until \(end)\n")
+            : CommandOutput(text: "this host may now deploy \(names.joined(separator: ", ")), until \(end)\n")
     }
 }

@@ -129,8 +129,12 @@ struct DryRunOptions: ParsableArguments {
         for (instance, result) in zip(instances, RenewalOrder.give(instances)) {
             switch result {
             case .success(let json):
+                let version: Int = json["bundle"].integer ?? 0
                 outcomes.add(
-                    instance, "renewed, with the bundle number \(json["bundle"].integer ?? 0)",
+                    instance,
+                    OutcomeText(
+                        "certificate renewed, using trust bundle version \(version)",
+                        json: "renewed, with the bundle number \(version)"),
                     ["bundle": json["bundle"]])
             case .failure(let failure):
                 outcomes.fail(

@@ -4,6 +4,7 @@ import Deployments
 import HostClient
 import HostSupport
 import Identity
+import Primitives
 import Volumes
 import Workloads
 
@@ -48,7 +49,8 @@ struct VolumeAccept: Command {
         }
         try VolumeRecovery.accept(group, hosts)
         return VolumeOutcome(
-            ManagedVolume(held.volume, in: options.directories.paths), "is accepted as it is"
+            ManagedVolume(held.volume, in: options.directories.paths),
+            OutcomeText("accepted with its current contents", json: "is accepted as it is")
         ).answer(json: options.json)
     }
 
@@ -63,7 +65,9 @@ struct VolumeAccept: Command {
         let others: String = split.hosts.filter { $0 != host }.joined(separator: ", ")
         return VolumeOutcome(
             ManagedVolume(split.volume, in: options.directories.paths),
-            "has its home on \(host), and the data on \(others) will be set aside"
+            OutcomeText(
+                "now stored on \(host); the conflicting data on \(others) will be set aside under another name",
+                json: "has its home on \(host), and the data on \(others) will be set aside")
         ).answer(json: options.json)
     }
 }

@@ -4,6 +4,7 @@ import Glibc
 import HostClient
 import HostSupport
 import Images
+import Primitives
 import SystemIO
 import Volumes
 import Workloads
@@ -64,7 +65,9 @@ struct VolumeBackup: Command {
         if try !pack(volume, from: moment, into: file), doubt.isEmpty {
             doubt = "some files changed during the backup"
         }
-        var outcome = VolumeOutcome(volume, "is in \(file), \(Amount.bytes(FileStatus(file)?.size))")
+        let size: String = Amount.bytes(FileStatus(file)?.size)
+        var outcome = VolumeOutcome(
+            volume, OutcomeText("backed up to \(file), \(size)", json: "is in \(file), \(size)"))
         if !doubt.isEmpty {
             outcome.warning =
                 Table.visible(
@@ -88,7 +91,8 @@ struct VolumeBackup: Command {
                 fix: "specify a file, or add backup: to the service's file", exitCode: 64)
         }
         try backup.run(isForced: true, acceptsNewRepository: newRepository)
-        return VolumeOutcome(volume, "is backed up").answer(json: options.json)
+        return VolumeOutcome(volume, OutcomeText("backed up", json: "is backed up")).answer(
+            json: options.json)
     }
 
     /// Writes the volume's tar archive. Returns false if a file changed while it was being read.

@@ -1,6 +1,7 @@
 import ArgumentParser
 import Glibc
 import HostSupport
+import Primitives
 import Volumes
 
 struct VolumeCommand: ParsableCommand {
@@ -18,10 +19,10 @@ struct VolumeCommand: ParsableCommand {
 /// The result of a command for a volume.
 struct VolumeOutcome {
     private let volume: ManagedVolume
-    private let outcome: String
+    private let outcome: OutcomeText
     var warning = ""
 
-    init(_ volume: ManagedVolume, _ outcome: String) {
+    init(_ volume: ManagedVolume, _ outcome: OutcomeText) {
         self.volume = volume
         self.outcome = outcome
     }
@@ -29,8 +30,8 @@ struct VolumeOutcome {
     func answer(json: Bool, adding facts: KeyValuePairs<String, JSON> = [:]) -> CommandOutput {
         let text =
             json
-            ? "\(JSON.object(["volume": .text(volume.title), "done": .bool(true), "outcome": .text(outcome)]).adding(facts))"
-            : "\(volume.title): \(Table.visible(outcome))"
+            ? "\(JSON.object(["volume": .text(volume.title), "done": .bool(true), "outcome": .text(outcome.json)]).adding(facts))"
+            : "\(volume.title): \(Table.visible(outcome.text))"
         return CommandOutput(text: text + "\n", warning: warning)
     }
 }

@@ -5,6 +5,7 @@ import HostClient
 import HostSupport
 import Orders
 import Placement
+import Primitives
 import Volumes
 import Workloads
 
@@ -26,7 +27,7 @@ struct VolumeMove: Command {
         let hosts = try DomainHosts.needed(options.directories.value)
         let group = try hosts.group(withVolume: volume)
         let hostStatus = try HostDuty.hostStatus(of: host, hosts)
-        var outcome = "is on \(host) already"
+        var outcome: OutcomeText = OutcomeText("already on \(host)", json: "is on \(host) already")
         if hosts.scope == .domain, group.home != host {
             guard group.candidates(among: try hosts.all()).contains(host), hostStatus.duty == .open else {
                 throw CommandError(
@@ -41,9 +42,9 @@ struct VolumeMove: Command {
         let facts = JSON.object([
             "volumes": .list(group.volumes.map { .text($0) }),
             "workloads": .list(group.workloads.map { .text($0) }),
-            "host": .text(host), "done": .bool(true), "outcome": .text(outcome),
+            "host": .text(host), "done": .bool(true), "outcome": .text(outcome.json),
         ])
         return CommandOutput(
-            text: (options.json ? "\(facts)" : Table.visible("\(group.title): \(outcome)")) + "\n")
+            text: (options.json ? "\(facts)" : Table.visible("\(group.title): \(outcome.text)")) + "\n")
     }
 }

@@ -69,7 +69,7 @@ def replace(manager, remover, number, restarted, steps):
         guest.restart()
     steps()
     output = remover.run(f"mesh hosts remove {manager.listed_name} --keep-guests")
-    print("  " + "; ".join(line for line in output.splitlines() if "guest" in line or "is removed" in line))
+    print("  " + "; ".join(line for line in output.splitlines() if "guest" in line or "removed host" in line))
     successor = join(remover, new_host(number, former if number == 15 else None), "--managers")
     steps()
     return successor

@@ -23,7 +23,7 @@ VARYING = [
 ]
 ANY = re.compile("|".join(f"({shown})" for shown, _, _ in VARYING))
 # Only a slow machine prints this.
-PROGRESS = re.compile(r"mesh: \S+ is being started")
+PROGRESS = re.compile(r"mesh: \S+ is starting")
 
 
 def tidy(lines):

@@ -25,7 +25,7 @@ def readme(hosts):
     hosts["a"].write("shop/compose.yaml", compose(COPIES))
     token = re.findall(r"\w{5}(?:-\w+){3,}", hosts.terminal("a").type("cd shop && " + apply)[1])[-1]
     for host in "bc":
-        expect(hosts.terminal(host).type(re.sub(r"\S+…", token, join))[1], f"this host is {host}")
+        expect(hosts.terminal(host).type(re.sub(r"\S+…", token, join))[1], f"as host {host},")
     for host in "abc":
         says(host, "curl -sS -m 5 localhost:8080", "Orders")
     says("c", check, "shop/db: waits for mesh hosts drain a --off")

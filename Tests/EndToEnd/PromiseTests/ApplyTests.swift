@@ -41,7 +41,7 @@ struct ApplyTests {
             let command = "command: [python3, -m, http.server, \"8080\"]"
             let file = try config(mesh, "web", command, "accepts: [client]")
             let applied = try await mesh.host("mesh", "apply", file)
-            #expect(applied.isSuccess && applied.output == "default/web: runs\n", "\(applied)")
+            #expect(applied.isSuccess && applied.output == "default/web: running\n", "\(applied)")
             let page = [
                 "curl", "-sS", "--retry", "5", "--retry-connrefused", "http://web.mesh:8080/web.yaml",
             ]
@@ -55,12 +55,12 @@ struct ApplyTests {
             #expect(try await kept("web", mesh)?["restarts"].number == 0)
 
             let again = try await mesh.host("mesh", "apply", file)
-            #expect(again.output == "default/web: runs, and nothing changed\n", "\(again)")
+            #expect(again.output == "default/web: running, nothing changed\n", "\(again)")
             _ = try config(mesh, "web", command, "accepts: [client, other]")
             let plan = try await mesh.host("mesh", "apply", "--diff", file)
             #expect(plan.output == "default/web: would update accepts without a restart\n", "\(plan)")
             let live = try await mesh.host("mesh", "apply", file)
-            #expect(live.output == "default/web: took over accepts\n", "\(live)")
+            #expect(live.output == "default/web: updated accepts without a restart\n", "\(live)")
             #expect(try await process("web", mesh) == first)
 
             kill(pid_t(first), SIGKILL)
@@ -68,12 +68,12 @@ struct ApplyTests {
             let second = try await process("web", mesh)
             _ = try config(mesh, "web", "command: [sleep, \"1000\"]")
             let reapplied = try await mesh.host("mesh", "apply", file)
-            #expect(reapplied.output == "default/web: was restarted, and runs\n", "\(reapplied)")
+            #expect(reapplied.output == "default/web: restarted, running\n", "\(reapplied)")
             #expect(try await process("web", mesh) != second)
 
             #expect(try await mesh.host("mesh", "stop", "web").isSuccess)
             #expect(try await kept("web", mesh)?["state"].text == "stopped")
-            #expect(try await mesh.host("mesh", "restart", "web").output == "default/web: runs\n")
+            #expect(try await mesh.host("mesh", "restart", "web").output == "default/web: running\n")
             #expect(try await mesh.host("mesh", "rm", "web").isSuccess)
             #expect(try await kept("web", mesh) == nil)
         }
@@ -215,7 +215,7 @@ struct ApplyTests {
             ]
             let applied = try await mesh.start(["mesh", "apply"] + files, as: "apply").outcome()
             #expect(applied.isSuccess, "\(applied)")
-            #expect(applied.output.contains("migrate: has run, and ended with exit code 0"), "\(applied)")
+            #expect(applied.output.contains("migrate: completed with exit code 0"), "\(applied)")
             try await eventually("the order in the log") {
                 try await mesh.host("mesh", "logs", "web").output == "db\nmigrated\n"
             }

@@ -32,7 +32,11 @@ struct JoinTests {
             let code = try await a.invite("--may-run", "client", "--may-run", "shop")
             #expect(code.count == 71 && !code.contains(" "))
             let joined = try await b.mesh("join", code)
-            #expect(joined.isSuccess && joined.output.contains("it may run default/client, default/shop"))
+            #expect(
+                joined.isSuccess
+                    && joined.output.contains(
+                        "this host may run workloads that match default/client, default/shop")
+            )
             try await web(a)
             #expect(try await call("web", from: b).line == "from a")
             try await web(b, "shop")
@@ -85,7 +89,8 @@ struct JoinTests {
             let joined = try await b.start(
                 ["sh", "-c", "mesh join \(text.prefix(40)) <\(rest)"], as: "join"
             ).outcome()
-            #expect(joined.isSuccess && joined.output.contains("it may run nothing"), "\(joined)")
+            #expect(
+                joined.isSuccess && joined.output.contains("this host may not run any workload"), "\(joined)")
 
             #expect(try await refusal(c, code).contains("this token was already used by host"))
             let late = try await a.invite("--ttl", "1s")

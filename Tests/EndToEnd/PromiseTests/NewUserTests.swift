@@ -66,7 +66,8 @@ struct NewUserTests {
         try logins[1].write("correct horse battery\n", to: "phrase")
         // Only the lost host had the page's image.
         let removal = try await logins[1].type("mesh hosts remove \(first)")
-        #expect(removal.output.contains("is removed") && removal.error.contains("see mesh why"), "\(removal)")
+        #expect(
+            removal.output.contains("removed host") && removal.error.contains("see mesh why"), "\(removal)")
         #expect(removal.ending == .exited(1))
         for command in [
             "mesh apply next.yaml", "mesh invite --managers",
@@ -92,7 +93,7 @@ struct NewUserTests {
 
                 """, to: "web.yaml")
             let applied = try await logins[0].type("mesh apply web.yaml")
-            #expect(applied.isSuccess && applied.output.hasPrefix("default/web: runs"), "\(applied)")
+            #expect(applied.isSuccess && applied.output.hasPrefix("default/web: running"), "\(applied)")
             try await join(logins[1...], by: invitation)
             let wide = try await logins[1].type("mesh ps --wide")
             #expect(wide.isSuccess, "\(wide)")

@@ -79,9 +79,9 @@ extension DomainHosts {
             if duration > DomainHosts.silentMilliseconds, !isTold, waitReason != nil || scope == .domain {
                 isTold = true
                 let says = try waitReason.map { (waitReason) throws(CommandError) in
-                    "waits " + (try wording(of: waitReason))
+                    "is waiting " + (try wording(of: waitReason))
                 }
-                Notices.send("mesh: \(name) \(Table.visible(says ?? "is being started"))\n")
+                Notices.send("mesh: \(name) \(Table.visible(says ?? "is starting"))\n")
             }
             return nil
         }

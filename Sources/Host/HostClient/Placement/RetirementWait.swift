@@ -75,7 +75,7 @@ extension DomainHosts {
             }
             return .runs(running)
         case .report(let hosts)?:
-            Notices.send("mesh: \(name) waits for a replaced instance to stop\(location(hosts))\n")
+            Notices.send("mesh: \(name) is waiting for a replaced instance to stop\(location(hosts))\n")
             return nil
         case .timedOut(let hosts)?:
             return .failed(

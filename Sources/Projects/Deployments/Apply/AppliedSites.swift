@@ -204,7 +204,9 @@ package enum AppliedSites {
             for (state, rows) in SiteReport.grouped(rows) {
                 let addresses = SiteReport.addresses(rows)
                 switch state {
-                case .served, .endangered: outcomes.add(workload, "is served at \(addresses)")
+                case .served, .endangered:
+                    outcomes.add(
+                        workload, OutcomeText("served at \(addresses)", json: "is served at \(addresses)"))
                 case .stopped: continue
                 case .waiting:
                     outcomes.add(

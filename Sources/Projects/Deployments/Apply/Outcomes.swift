@@ -1,5 +1,6 @@
 import HostClient
 import HostSupport
+import Primitives
 
 /// Collects the results of a command sent to several instances of a workload.
 package struct Outcomes {
@@ -12,14 +13,14 @@ package struct Outcomes {
     package init(json: Bool) { isJSON = json }
 
     package mutating func add(
-        _ instance: Instance, _ outcome: String, _ details: KeyValuePairs<String, JSON> = [:]
+        _ instance: Instance, _ outcome: OutcomeText, _ details: KeyValuePairs<String, JSON> = [:]
     ) {
-        lines.append("\(instance.workload) (\(instance.label)): \(outcome)\n")
+        lines.append("\(instance.workload) (\(instance.label)): \(outcome.text)\n")
         members.append(
             JSON.object([
                 "workload": .text(instance.workload), "instance": .text(instance.id),
                 "done": .bool(true),
-                "outcome": .text(outcome),
+                "outcome": .text(outcome.json),
             ]).adding(details))
     }
 

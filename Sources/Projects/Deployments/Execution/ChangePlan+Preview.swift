@@ -5,6 +5,7 @@ import HostSupport
 import Identity
 import Orders
 import Planning
+import Primitives
 import Workloads
 
 extension ChangePlan {
@@ -12,7 +13,7 @@ extension ChangePlan {
     package var preview: ManagedOutcomes {
         var outcomes = ManagedOutcomes()
         for case .awaitState(let state) in flattened {
-            if let line = state.preview { outcomes.add(state.name, line) }
+            if let line = state.preview { outcomes.add(state.name, OutcomeText(line)) }
         }
         outcomes.operations = flattened.flatMap(\.rows)
         return outcomes

@@ -5,6 +5,7 @@ import HostSupport
 import Identity
 import Orders
 import Placement
+import Primitives
 import Workloads
 
 package struct ManagedOutcomes {
@@ -27,37 +28,39 @@ package struct ManagedOutcomes {
 
     /// Records a successful outcome. mesh's internal workloads are skipped, because they serve other workloads and are reported
     /// only if they fail.
-    package mutating func add(_ workload: WorkloadName, _ outcome: String, on hosts: [String] = []) {
+    package mutating func add(_ workload: WorkloadName, _ outcome: OutcomeText, on hosts: [String] = []) {
         guard !workload.isHidden(besides: intruders) else { return }
-        lines.append("\(workload): \(Table.visible(outcome))\n")
+        lines.append("\(workload): \(Table.visible(outcome.text))\n")
         members.append(
             .object([
-                "workload": .text(workload.description), "done": .bool(true), "outcome": .text(outcome),
+                "workload": .text(workload.description), "done": .bool(true), "outcome": .text(outcome.json),
                 "hosts": .list(hosts.map { .text($0) }),
             ]))
     }
 
     package mutating func add(
-        _ workload: WorkloadName, _ outcome: DomainHosts.Outcome, _ hosts: DomainHosts, prefix: String = ""
+        _ workload: WorkloadName, _ outcome: DomainHosts.Outcome, _ hosts: DomainHosts,
+        after change: OutcomeText? = nil
     ) {
         switch outcome {
         case .failed(let why, let fix): fail(workload, why, fix: fix)
         case .runs(let instances):
-            let state =
+            let names: String = instances.hosts.joined(separator: ", ")
+            let state: OutcomeText =
                 if instances.isEmpty {
-                    "has no instances to run"
+                    OutcomeText("no instances to run", json: "has no instances to run")
                 } else if instances.contains(where: {
                     $0.claim.signs.contains(.ended) && $0.claim.standing != .ready
                 }) {
                     "was started, but exited with an error; see mesh logs \(workload)"
                 } else if hosts.scope == .domain {
-                    "runs on \(instances.hosts.joined(separator: ", "))"
+                    OutcomeText("running on \(names)", json: "runs on \(names)")
                 } else if instances.allSatisfy({ $0.claim.signs.contains(.succeeded) }) {
-                    "has run, and ended with exit code 0"
+                    OutcomeText("completed with exit code 0", json: "has run, and ended with exit code 0")
                 } else {
-                    "runs"
+                    OutcomeText("running", json: "runs")
                 }
-            add(workload, prefix + state, on: instances.hosts)
+            add(workload, change?.followed(by: state) ?? state, on: instances.hosts)
         }
     }
 

@@ -161,7 +161,7 @@ package struct PlanExecutor {
                     "may still run on \(host), which doesn't answer; it ends once that host is reachable",
                     fix: "if that host is off, declare it off: mesh hosts drain \(host) --off")
             } else if isRemark {
-                remarks.append("\(name): \(report)")
+                remarks.append("\(name): \(report.text)")
             } else {
                 outcomes.add(name, report)
             }

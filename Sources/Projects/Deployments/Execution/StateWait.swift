@@ -7,6 +7,7 @@ import Identity
 import Orders
 import Placement
 import Planning
+import Primitives
 import Workloads
 
 struct StateWait {
@@ -40,7 +41,9 @@ struct StateWait {
         switch state.reason {
         case .linked: return
         case .restarted: outcomes.add(name, try afterStart(outcome), hosts)
-        case .rolledBack: outcomes.add(name, try afterStart(outcome), hosts, prefix: "is as before, and ")
+        case .rolledBack:
+            outcomes.add(
+                name, try afterStart(outcome), hosts, after: OutcomeText("rolled back", json: "is as before"))
         case .applied(let change, let isSame): try report(outcome, change, isSame: isSame, &outcomes)
         }
     }
@@ -78,14 +81,14 @@ struct StateWait {
             return outcomes.add(name, failure, hosts)
         }
         guard state.scope == .host else {
-            let prefix: String =
+            let applied: OutcomeText? =
                 switch change {
-                case .new: ""
-                case .none where isSame: state.hasOtherFiles ? "" : "nothing changed, and "
-                case .live(let keys): "took over \(keys.joined(separator: ", ")), and "
-                case .none, .kept, .restart: "was changed, and "
+                case .new: nil
+                case .none where isSame: state.hasOtherFiles ? nil : "nothing changed"
+                case .live(let keys): OutcomeText.updatedInPlace(keys)
+                case .none, .kept, .restart: OutcomeText("updated", json: "was changed")
                 }
-            return outcomes.add(name, outcome, hosts, prefix: prefix)
+            return outcomes.add(name, outcome, hosts, after: applied)
         }
         if let next = try AppliedTimes.outcome(spec, hosts.runner) {
             return outcomes.add(name, next, on: instances.hosts)
@@ -95,13 +98,16 @@ struct StateWait {
             && !formerProcesses.isDisjoint(with: hosts.runner.runningProcesses()[name] ?? [])
         switch change {
         case .none where keepsRunning:
+            let running: OutcomeText = OutcomeText("running", json: "runs")
             outcomes.add(
-                name, state.hasOtherFiles ? "runs" : "runs, and nothing changed", on: instances.hosts)
+                name, state.hasOtherFiles ? running : running.followed(by: "nothing changed"),
+                on: instances.hosts)
         case .live(let keys) where keepsRunning, .kept(let keys) where keepsRunning:
-            outcomes.add(name, "took over \(keys.joined(separator: ", "))", on: instances.hosts)
+            outcomes.add(name, .updatedInPlace(keys), on: instances.hosts)
         default:
             let isFresh: Bool = !formerProcesses.isEmpty && !instances.isEmpty
-            outcomes.add(name, outcome, hosts, prefix: isFresh ? "was restarted, and " : "")
+            outcomes.add(
+                name, outcome, hosts, after: isFresh ? OutcomeText("restarted", json: "was restarted") : nil)
         }
     }
 }

@@ -28,7 +28,7 @@ package enum CoveredVolumes {
                 return
                     "warning: \(former.workload): the new mount at \(target) hides the existing data "
                     + "there; mesh rollback"
-                    + " restores access to the data, and mesh rm sets it aside (docs/guides/volumes.md)"
+                    + " restores access to the data, and mesh rm sets it aside (docs/reference/volumes.md)"
             }
         }
     }

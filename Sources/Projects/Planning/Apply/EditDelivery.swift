@@ -75,7 +75,8 @@ struct EditDelivery {
         guard edits.isFirst || !edits.files.isEmpty else { return }
         draft.add(.deliverEdits(bind))
         if !edits.files.isEmpty {
-            draft.plan.notes.append("note: \(bind.service) gets the edits of \(bind.paths(of: edits.files))")
+            draft.plan.notes.append(
+                "note: delivering the edits of \(bind.paths(of: edits.files)) to \(bind.service)")
         }
     }
 

@@ -301,7 +301,12 @@ struct Rollout {
             var members: [String: [WorkloadName]] = [:]
             for step in part where !options.starts {
                 if step.isStopped, step.needsOrder { draft.add(.awaitEnd([step.name], step.scope)) }
-                draft.add(.report(step.name, step.change.needsStart ? "is created" : "exists"))
+                draft.add(
+                    .report(
+                        step.name,
+                        step.change.needsStart
+                            ? OutcomeText("created", json: "is created")
+                            : OutcomeText("already exists", json: "exists")))
             }
             for step in part where !idle.contains(step.name) && options.starts {
                 let wait: PlannedOperation = .awaitState(awaited(step, movable: movable))

@@ -82,7 +82,7 @@ struct LifecyclePlanner {
             if !ending.isEmpty { draft.add(.awaitEnd(ending, scope)) }
         }
         for name in names where !exists(name) && isOnSilentHost(name, in: .domain) {
-            draft.add(.confirmEnd(name, .domain, report: "is removed"))
+            draft.add(.confirmEnd(name, .domain, report: .removed))
         }
         let unasked: [String] =
             draft.defect == .removesDataUnasked
@@ -109,7 +109,7 @@ struct LifecyclePlanner {
         }
         for host in runs.silentHosts.sorted() {
             draft.plan.notes.append(
-                "warning: \(host) doesn't answer, so one-off runs on that host aren't ended")
+                "warning: \(host) doesn't answer, so one-off runs on that host aren't stopped")
         }
     }
 
@@ -242,7 +242,9 @@ struct LifecyclePlanner {
 
     private func stop(_ names: [WorkloadName], in scope: OrderScope) {
         for level in levels(of: names) { end(level, in: scope, because: "stop") }
-        for name in names { draft.add(.confirmEnd(name, scope, report: "has ended")) }
+        for name in names {
+            draft.add(.confirmEnd(name, scope, report: OutcomeText("stopped", json: "has ended")))
+        }
     }
 
     /// Removes workloads. Dependents are at first only stopped, so that their names still exist if the command has to be repeated.
@@ -260,7 +262,7 @@ struct LifecyclePlanner {
         draft.place(orders, in: scope, isAtomic: true)
         draft.add(.awaitEnd(withRelays(names), scope))
         draft.add(.removeFiles(specs))
-        for name in names { draft.add(.confirmEnd(name, scope, report: "is removed")) }
+        for name in names { draft.add(.confirmEnd(name, scope, report: .removed)) }
     }
 
     /// Plans the restart of workloads in dependency order.

@@ -32,7 +32,8 @@ struct RollbackPlanner {
             let text: String = "was never changed"
             draft.add(
                 grouped.contains(name)
-                    ? .report(name, text) : .fail(name, text, fix: "there is no version to roll back to"))
+                    ? .report(name, OutcomeText("no earlier version, so nothing was rolled back", json: text))
+                    : .fail(name, text, fix: "there is no version to roll back to"))
         }
         draft.plan.notes += ProtectionLoss.all(from: draft.facts.specs, to: earlier).map(\.warning)
         draft.plan.mayRepeat = false
@@ -80,7 +81,7 @@ extension ProtectionLoss {
         "warning: \(volume) loses its \(protections.map(\.rawValue).joined(separator: " and ")), since "
             + (isMounted
                 ? "no service that mounts it has that setting any more"
-                : "it is no longer the data of \(workload): its mount is gone, or belongs to each instance now")
+                : "\(workload) no longer mounts it as shared data")
             + "; the data stays, see mesh volume list"
     }
 }

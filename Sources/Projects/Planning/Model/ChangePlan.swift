@@ -49,7 +49,7 @@ package indirect enum PlannedOperation {
     /// Waits until no live host runs the workloads, and their ports are closed.
     case awaitEnd([WorkloadName], OrderScope)
     /// Reports that a workload has stopped, or fails if an unreachable host may still be running it.
-    case confirmEnd(WorkloadName, OrderScope, report: String, isRemark: Bool = false)
+    case confirmEnd(WorkloadName, OrderScope, report: OutcomeText, isRemark: Bool = false)
     case endRuns([OneOffRun], timeout: MonotonicTime.Duration)
     case awaitNeed(Need, OrderScope)
     /// Discards data on `host`, or on this host if `host` is nil.
@@ -60,7 +60,7 @@ package indirect enum PlannedOperation {
     case sweepArchives([WorkloadSpec])
     /// Removes the secrets, archives and logins of removed workloads.
     case removeFiles([WorkloadSpec])
-    case report(WorkloadName, String)
+    case report(WorkloadName, OutcomeText)
     case fail(WorkloadName, String, fix: String)
     /// Prints a message to standard error.
     case remark(String)

@@ -57,14 +57,14 @@ extension DataDiscard {
             if !VolumeRecords(paths: paths).copies(of: [title]).isEmpty {
                 _ = try VolumeRemoval(of: [title], directories)
             }
-            if hasData { lines.append("\(title): is removed") }
+            if hasData { lines.append("\(title): removed") }
         }
         for volume in retiredVolumes.map({ ManagedVolume($0, in: paths) })
         where FileStatus(volume.directory) != nil {
             try volume.refuseRunning(directories)
             try volume.refuseMounted()
             if rmdir(volume.directory) < 0 {
-                lines.append("\(volume.title): is set aside; see mesh volume list")
+                lines.append("\(volume.title): data set aside under another name; see mesh volume list")
             }
             try volume.setAside(paths)
         }
@@ -80,7 +80,7 @@ extension DataDiscard {
         }
         for name in removedStates where FileStatus(paths.stateDataDirectory(name)) != nil {
             try VolumeRemoval.removeTrees([paths.stateDataDirectory(name)], of: "the state of \(name)")
-            lines.append("\(name): its state is removed")
+            lines.append("\(name): removed its replicated state")
         }
         return lines
     }

@@ -6,10 +6,11 @@ import HostSupport
 import Identity
 import Images
 import Placement
+import Primitives
 import Workloads
 
 package struct VolumeRemoval {
-    package private(set) var outcomes: [(volume: ManagedVolume, text: String)] = []
+    package private(set) var outcomes: [(volume: ManagedVolume, text: OutcomeText)] = []
     /// A warning line for each copy that remains on another host.
     package private(set) var warning: String = ""
     private var removedVolumes: [String] = []
@@ -46,7 +47,11 @@ package struct VolumeRemoval {
             for record in records.copies(of: [name]) {
                 try HeldCopy(of: record.volumes, paths).remove(record)
             }
-            outcomes.append((ManagedVolume(name, in: paths), "this host's copy is removed"))
+            outcomes.append(
+                (
+                    ManagedVolume(name, in: paths),
+                    OutcomeText("removed this host's copy", json: "this host's copy is removed")
+                ))
         }
         for volume in volumes {
             let target: String? = volume.isUsersDirectory ? volume.linkTarget : nil
@@ -54,7 +59,15 @@ package struct VolumeRemoval {
             records.forget(volume.title)
             let left: String = try removeCopies(of: volume.title)
             warning += left
-            outcomes.append((volume, target.map { "is removed, and \($0) stays as it is" } ?? "is removed"))
+            outcomes.append(
+                (
+                    volume,
+                    target.map {
+                        OutcomeText(
+                            "removed; the linked directory \($0) was kept",
+                            json: "is removed, and \($0) stays as it is")
+                    } ?? .removed
+                ))
         }
     }
 

@@ -75,13 +75,15 @@ package struct GroupMove {
     ///
     /// - Parameter returns: whether bind mounts that originated on the target host replace their original directories there.
     /// - Returns: a description of the outcome, to be printed after the service's name.
-    package func carryOut(returns: Bool = false) throws -> String {
+    package func carryOut(returns: Bool = false) throws -> OutcomeText {
         let begin: Int = try takeSteps(MoveController(group, to: host, returns: returns))
         try awaitStart()
-        guard host != group.home else { return "is on \(host)" }
+        guard host != group.home else { return OutcomeText("stored on \(host)", json: "is on \(host)") }
         let away = Amount.duration(milliseconds: MonotonicTime.awakeMilliseconds() - begin)
-        return "has moved to \(host) with its data"
-            + (group.members.allSatisfy(\.isStopped) ? "" : ", and was away for \(away)")
+        let moved: OutcomeText = OutcomeText(
+            "moved to \(host) with its data", json: "has moved to \(host) with its data")
+        guard !group.members.allSatisfy(\.isStopped) else { return moved }
+        return moved.followed(by: OutcomeText("after \(away) of downtime", json: "was away for \(away)"))
     }
 
     private func awaitStart() throws {
@@ -207,7 +209,7 @@ package struct GroupMove {
             where try hosts.groups().contains(where: { $0.home == host && $0.volumes == group.volumes }) {
                 do {
                     let outcome = try GroupMove(group, to: target, hosts).carryOut()
-                    Notices.send(Table.visible("mesh: \(group.title) \(outcome)") + "\n")
+                    Notices.send(Table.visible("mesh: \(group.title): \(outcome.text)") + "\n")
                     reasons = []
                 } catch { reasons.append("mesh: \(CommandError(error))") }
             }

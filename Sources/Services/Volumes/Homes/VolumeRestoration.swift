@@ -5,6 +5,7 @@ import HostClient
 import HostSupport
 import Identity
 import Placement
+import Primitives
 import SystemIO
 import Workloads
 
@@ -17,7 +18,7 @@ package struct VolumeRestoration {
     }
 
     /// The restored volumes. Each `outcome` is a phrase to be printed after the volume's name.
-    package private(set) var restored: [(volume: ManagedVolume, outcome: String)] = []
+    package private(set) var restored: [(volume: ManagedVolume, outcome: OutcomeText)] = []
     /// False if a service continues to use data other than the restored backup.
     package private(set) var isInEffect: Bool = true
     package private(set) var remarks: [String] = []
@@ -41,7 +42,7 @@ package struct VolumeRestoration {
         }
     }
 
-    private mutating func note(_ volumes: [ManagedVolume], _ outcome: String) {
+    private mutating func note(_ volumes: [ManagedVolume], _ outcome: OutcomeText) {
         restored += volumes.map { ($0, outcome) }
     }
 
@@ -63,7 +64,7 @@ package struct VolumeRestoration {
                 of: group.members.map(\.spec.workload).filter { !skipped.contains($0.description) }, hosts)
             pauses.append(pause)
             for name in pause.names {
-                Notices.send("mesh: \(name) is stopped during the restore, and its data is restored too\n")
+                Notices.send("mesh: stopping \(name) during the restore, because its data is restored too\n")
             }
             if !pause.names.isEmpty, pauses.count(where: { !$0.names.isEmpty }) == 1 {
                 Notices.send("mesh: if this command is interrupted, run it again\n")
@@ -103,7 +104,7 @@ package struct VolumeRestoration {
             let (volumes, age) = try BackupRestore.restore(
                 ManagedVolume(volume, in: paths), from: place, .id(backup.id), stopsAll: true, directories
             ) { try pauseServices(of: chosen.map(\.volume), includesUsers: true, paths) }
-            note(volumes, "is as it was backed up \(Amount.duration(seconds: age)) ago")
+            note(volumes, VolumeRestoration.outcome(ofBackupAged: age))
             isPartlyRestored = true
         }
         isPartlyRestored = false
@@ -114,6 +115,11 @@ package struct VolumeRestoration {
             try putInEffect(ManagedVolume(volume, in: paths), isBackup: true, paths)
         }
         try warnOfOtherVolumes(in: namespace, paths)
+    }
+
+    private static func outcome(ofBackupAged seconds: Int) -> OutcomeText {
+        let age: String = Amount.duration(seconds: seconds)
+        return OutcomeText("restored from a backup (\(age) old)", json: "is as it was backed up \(age) ago")
     }
 
     private mutating func putInEffect(_ volume: ManagedVolume, isBackup: Bool, _ paths: MeshPaths) throws {
@@ -171,7 +177,9 @@ package struct VolumeRestoration {
             let (host, record) = try VolumeRecovery.useNewestCopy(group, hosts)
             return note(
                 group.volumes.filter(record.volumes.contains).map { ManagedVolume($0, in: paths) },
-                "is as it was on \(record.source) \(record.age) ago, and \(host) is its home")
+                OutcomeText(
+                    "restored on \(host) from the copy of \(record.source) (\(record.age) old)",
+                    json: "is as it was on \(record.source) \(record.age) ago, and \(host) is its home"))
         }
         try volume.refuseRunning(directories)
         switch source {
@@ -185,11 +193,11 @@ package struct VolumeRestoration {
             ) {
                 try pauseServices(of: [volume.title], includesUsers: false, paths)
             }
-            note(volumes, "is as it was backed up \(Amount.duration(seconds: age)) ago")
+            note(volumes, VolumeRestoration.outcome(ofBackupAged: age))
             try putInEffect(volume, isBackup: true, paths)
         case .file(let file):
             try ArchiveRestore.restore(volume, from: file, paths)
-            note([volume], "is as \(file) has it")
+            note([volume], OutcomeText("restored from \(file)", json: "is as \(file) has it"))
             try putInEffect(volume, isBackup: false, paths)
             try warnOfOtherVolumes(in: volume.namespace, paths)
         }
@@ -198,7 +206,11 @@ package struct VolumeRestoration {
     private mutating func useAside(_ aside: ManagedVolume, _ directories: MeshDirectories) throws {
         let paths: MeshPaths = directories.paths
         let volume: ManagedVolume = aside.original(paths)
-        note([volume], "is as \(aside.name) had it, and its former content is set aside")
+        note(
+            [volume],
+            OutcomeText(
+                "restored from \(aside.name); the previous contents were set aside under another name",
+                json: "is as \(aside.name) had it, and its former content is set aside"))
         guard let (group, hosts) = try VolumeRecovery.living(volume.title, paths) else {
             try volume.refuseRunning(directories)
             try aside.replaceOriginal(paths)
@@ -233,6 +245,8 @@ package struct VolumeRestoration {
         try HeldCopy(of: record.volumes, paths).adopt(record, only: record.volumes)
         note(
             record.volumes.map { ManagedVolume($0, in: paths) },
-            "is as it was on \(record.source) \(record.age) ago")
+            OutcomeText(
+                "restored from the copy of \(record.source) (\(record.age) old)",
+                json: "is as it was on \(record.source) \(record.age) ago"))
     }
 }

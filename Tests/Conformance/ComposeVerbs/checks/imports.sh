@@ -19,7 +19,7 @@ cd 7
 mesh apply --from-docker >moved
 says "has files in /var/lib/app" cat moved
 says "other containers use docker's volume media" cat moved
-refused "7-db-1 is kept, because it has files" mesh prune-docker
+refused "7-db-1 was kept, because it has files" mesh prune-docker
 (cd ../second && refused "projects can't share a volume" mesh apply --from-docker)
 dc down -v
 
@@ -52,7 +52,7 @@ project failing "volumes: [data:/data], network_mode: none"
 cd failing
 real "$REAL_COMPOSE" up -d
 sed -i 's/sleep/missing/' compose.yaml
-refused "runs as before" mesh apply --from-docker
+refused "is running as before" mesh apply --from-docker
 real docker exec failing-db-1 sh -c 'echo later >/data/row'
 refused "is in docker" dc stop
 same later docker exec failing-db-1 cat /data/row

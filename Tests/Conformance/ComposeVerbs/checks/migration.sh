@@ -38,7 +38,7 @@ for link in docker compose plugin; do (
         refused "outdated container" docker cp docker-db-1:/data/row row
         dc up -d
         real docker run --rm --network none -v docker_data:/v docker sh -c 'echo late >/v/late'
-        refused "docker_data is kept, because its files have changed" mesh prune-docker
+        refused "docker_data was kept, because its files have changed" mesh prune-docker
         same late real docker run --rm --network none -v docker_data:/v docker cat /v/late
         MESH_LINKS=off docker rm docker-db-1
         MESH_LINKS=off docker volume rm docker_data

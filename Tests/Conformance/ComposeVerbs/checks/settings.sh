@@ -19,7 +19,7 @@ for value in 0 1; do (
         if [[ $name == *[a-z]* ]]; then keys+=", \"$name\": \"$value\""; else export "$name=$value"; fi
     done
     echo "{$keys}" >docker/config.json
-    says "settings/db: runs, and nothing changed" dc up -d
+    says "settings/db: running, nothing changed" dc up -d
 ); done
 same kept saved
 

@@ -25,7 +25,7 @@ begin my_app underscore
 begin linked file
 begin shop/staging shop
 
-(cd a/current && says "a1/db: runs, and nothing changed" dc up -d && same a saved && dc down)
+(cd a/current && says "a1/db: running, nothing changed" dc up -d && same a saved && dc down)
 ln -sfn releases/a2 a/current
 (cd a/current && dc up -d && same a saved && same a mesh exec a1/db cat /data/row && same a saved -p a1)
 same a docker exec current-db-1 cat /data/row

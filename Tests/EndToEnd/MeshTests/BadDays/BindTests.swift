@@ -37,7 +37,9 @@ struct BindTests {
             #expect(plan.contains("as the volume cache_data, with 2 copies; add scratch:"), "\(plan)")
 
             let applied = try await site.apply(Self.project, on: a)
-            #expect(applied.contains("p/db: runs on a") && applied.contains("p/web: runs on a"), "\(applied)")
+            #expect(
+                applied.contains("p/db: running on a") && applied.contains("p/web: running on a"),
+                "\(applied)")
             #expect(
                 applied.contains("/srv/media doesn't exist on any host") && !applied.contains("warning"),
                 "\(applied)"

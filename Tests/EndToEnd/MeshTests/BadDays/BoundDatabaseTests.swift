@@ -107,7 +107,7 @@ struct BoundDatabaseTests {
                 let fromCopy = try await start {
                     try await site.type(a, "stop", "p/db")
                     try await site.type(a, "volume", "restore", volume)
-                    #expect(try await site.type(a, "apply").contains("runs on b"))
+                    #expect(try await site.type(a, "apply").contains("running on b"))
                 }
                 try #require(fromCopy[0] >= copied)
 

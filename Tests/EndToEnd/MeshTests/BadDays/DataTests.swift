@@ -74,7 +74,7 @@ struct DataTests: DataSuite {
             #expect(keyless.ending == .exited(1) && keyless.error.contains("no operator key"), "\(keyless)")
 
             let moved = try await succeed(b, "volume", "move", "data", "b")
-            #expect(moved.hasPrefix("bank/clerk, bank/ledger: has moved to b with its data"), "\(moved)")
+            #expect(moved.hasPrefix("bank/clerk, bank/ledger: moved to b with its data"), "\(moved)")
             try await grows(out)
             #expect(directories(b) == ["data", "notes"])
             try await eventually("the room to be given back") { directories(a).isEmpty }

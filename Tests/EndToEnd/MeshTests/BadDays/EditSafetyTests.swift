@@ -44,7 +44,7 @@ struct EditSafetyTests {
                 on: a)
             try await site.type(a, "volume", "move", "./data", "b")
             try await site.shell(a, "echo 2 >data/read")
-            #expect(try await site.type(a, "up", "-d").contains("gets the edits"))
+            #expect(try await site.type(a, "up", "-d").contains("delivering the edits"))
             try await site.shell(a, "echo 2 >data/rows; echo >>data/busybox")
             let refused = try await refusal(site, a, "up", "-d")
             #expect(

@@ -33,7 +33,7 @@ struct ExpiredHostTests {
             let renamed = try await b.mesh("join", "--host", "c", token)
             #expect(!renamed.isSuccess && renamed.error.contains("renewed under that name"), "\(renamed)")
             let joined = try await b.does(["join", token])
-            #expect(joined.contains("this host is b in") && joined.contains("is renewed"), "\(joined)")
+            #expect(joined.contains("as host b,") && joined.contains("was renewed"), "\(joined)")
             let runs = b.mesh.state + "/volumes/default/data/runs"
             try await eventually("the service to go on", within: .seconds(90)) {
                 try String(contentsOfFile: runs, encoding: .utf8) == "run\nrun\n"

@@ -48,7 +48,7 @@ struct HostBackupTests {
 
             #expect(
                 try await spare.does(["hosts", "restore", file] + right).contains(
-                    "this machine is \(name) in"))
+                    "restored host \(name) of"))
             #expect(
                 try String(
                     contentsOfFile: spare.mesh.state + "/volumes/shop/data/orders.log", encoding: .utf8)

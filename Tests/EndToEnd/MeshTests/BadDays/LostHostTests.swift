@@ -67,15 +67,15 @@ struct LostHostTests {
             #expect(try await places("db", hosts[0]) == [place])
             // A workload that the domain doesn't have is stored here alone, as before.
             let alone = try await succeed(hosts[2], "apply", "/srv/other.yaml")
-            #expect(alone == "default/other: runs\n")
+            #expect(alone == "default/other: running\n")
 
             let removed = try await hosts[1].mesh("rm", "/srv/early.yaml")
-            #expect(removed.isSuccess && removed.output == "default/early: is removed\n", "\(removed)")
+            #expect(removed.isSuccess && removed.output == "default/early: removed\n", "\(removed)")
             #expect(removed.error.contains("default/early keeps running in the domain"), "\(removed)")
             try await eventually("one of the domain") { try await places("early", hosts[0]).count == 1 }
             // A file stands for all that the domain runs of it, too.
             let file = "/srv/db.yaml"
-            #expect(try await succeed(hosts[0], "rm", file) == "default/db: is removed\n")
+            #expect(try await succeed(hosts[0], "rm", file) == "default/db: removed\n")
         }
     }
 
@@ -103,8 +103,8 @@ struct LostHostTests {
             _ = try await succeed(b, "volume", "restore", "default/old", b.receive(tar))
             for name in ["old", "lone"] {
                 let there = try await succeed(a, "apply", try file(name, "hosts: [b]"))
-                #expect(there.hasSuffix("runs on b\n"), "\(there)")
-                #expect(try await succeed(a, "apply", try file(name)).hasSuffix("runs on b\n"))
+                #expect(there.hasSuffix("running on b\n"), "\(there)")
+                #expect(try await succeed(a, "apply", try file(name)).hasSuffix("running on b\n"))
             }
             try await b.cutOff()
             await b.kill()

@@ -16,7 +16,7 @@ struct ManagerTests {
         for host in hosts.dropFirst() {
             let joined = try await host.does(
                 ["join", "--host", host.name, applied.code], environment: environment)
-            #expect(joined.contains("it is a manager"), "\(joined)")
+            #expect(joined.contains("this host is a manager"), "\(joined)")
         }
         for host in hosts {
             try await eventually("all managers on \(host.name)") {
@@ -93,7 +93,7 @@ struct ManagerTests {
             await c.stopHard()
             try await b.does(["join", "--host", "b", try await a.invite("--may-run", "*/*")])
             try await eventually("b to be a standby") { try await a.mesh("hosts").output.contains("standby") }
-            #expect(try await a.does(["hosts", "promote", "b"]) == "b is a manager\n")
+            #expect(try await a.does(["hosts", "promote", "b"]) == "b is now a manager\n")
             try await eventually("b to know it") { try await b.managers().contains("b") }
             try await d.does(["join", "--host", "d", try await b.invite("--managers")])
             for host in [a, b] { await host.stopHard() }

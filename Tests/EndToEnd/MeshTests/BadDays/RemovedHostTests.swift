@@ -92,7 +92,8 @@ struct RemovedHostTests {
 
             // A fresh machine takes a removed host's name.
             try await hosts[3].does(["join", "--host", "c", try await b.invite("--may-run", "*")])
-            #expect(try await b.does(["apply", try b.sleeper("new", "hosts: [c]")]).hasSuffix("runs on c\n"))
+            #expect(
+                try await b.does(["apply", try b.sleeper("new", "hosts: [c]")]).hasSuffix("running on c\n"))
             // The name doesn't bring the data of a service without copies.
             try await eventually("the missing data to be told") {
                 try await b.mesh("ps").output.contains("default/lone on c is missing")

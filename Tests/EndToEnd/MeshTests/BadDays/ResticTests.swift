@@ -84,7 +84,7 @@ struct ResticTests {
             #expect(printedKey(try await apply("keep: 1, before: 'echo dumped >/srv/dump'")) == nil)
             let before = Ledger.acknowledged(in: out).count
             let made = try await type("volume", "backup", "bank/data")
-            #expect(made.output == "bank/data: is backed up\n", "\(made)")
+            #expect(made.output == "bank/data: backed up\n", "\(made)")
             let well = try #require(try finding(try await type("check", "--json")))
             #expect(well["state"].text == "ok" && well["text"].text?.contains("never") == false, "\(well)")
             #expect(names(repository + "/snapshots").count == 1)
@@ -106,7 +106,7 @@ struct ResticTests {
             let variables = ["MESH_STATE_DIR": new, "RESTIC_PASSWORD": key]
             let words = try await type(
                 "volume", "restore", "--backup", "bank/data", repository, with: variables)
-            try #require(words.output.contains("bank/notes: is as it was backed up"), "\(words)")
+            try #require(words.output.contains("bank/notes: restored from a backup"), "\(words)")
             #expect(
                 try String(contentsOfFile: new + "/volumes/bank/notes/dump", encoding: .utf8) == "dumped\n")
             #expect(try await type("volume", "backup", "bank/data", "data.tar", with: variables).isSuccess)

@@ -117,7 +117,7 @@ struct SafeguardTests {
                 }
                 #expect(try await bad("names", on: host).count == 1)
             }
-            #expect(try await a.type("rm", compose) == "mesh/db: is removed\n")
+            #expect(try await a.type("rm", compose) == "mesh/db: removed\n")
             try await eventually("no bad line") { try await bad("names", on: a).isEmpty }
         }
     }
@@ -215,7 +215,7 @@ struct SafeguardTests {
             }
             try await b.succeed(["mv", runner + ".late", runner])
             try await b.type("apply", try b.sleeper("web"))
-            for (command, line) in zip(commands, ["p/db: runs on b", "b: disk=ssd"]) {
+            for (command, line) in zip(commands, ["p/db: running on b", "b: disk=ssd"]) {
                 let outcome = try await command.outcome()
                 #expect(outcome.isSuccess && outcome.line == line, "\(outcome)")
             }

@@ -66,9 +66,9 @@ struct UnusedDirectoryTests {
             try await site.type(a, "volume", "move", "./config", "b")
             try await site.shell(a, "echo y >config/app; mkdir config/sub; mv config/old config/sub/new")
             try await site.inside("db", "echo 2 >>/db/rows; echo own >/etc/app/state", from: a)
-            #expect(try await site.type(a, "up", "-d").contains("gets the edits of"))
+            #expect(try await site.type(a, "up", "-d").contains("delivering the edits of"))
             #expect(try await config() == "./app:y ./state:own ./sub/new:x")
-            #expect(try await !site.type(a, "up", "-d").contains("gets the edits"))
+            #expect(try await !site.type(a, "up", "-d").contains("delivering the edits"))
 
             try await site.shell(a, "echo mine >config/app")
             try await site.inside("db", "echo theirs >/etc/app/app", from: a)

@@ -85,7 +85,7 @@ struct HostsListTests {
             let idle = try b.launch("client", ["--call", "web"], ["nc", "-d", "web.mesh", "8080"])
             try await eventually("an idle connection") { try await idle.status()["flows_open"].number == 1 }
             let removed = try await a.mesh("hosts", "remove", "b")
-            #expect(removed.isSuccess && removed.output.contains("host b is removed"), "\(removed)")
+            #expect(removed.isSuccess && removed.output.contains("removed host b"), "\(removed)")
             _ = try await idle.outcome()
             try await eventually("no host b on c") {
                 try await list(c).allSatisfy { $0["host"].text != "b" }

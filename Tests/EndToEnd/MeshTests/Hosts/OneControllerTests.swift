@@ -30,7 +30,7 @@ struct OneControllerTests {
             #expect(applied["outcome"].text == "runs")
             _ = try a.config("web", "command: [sh, -c, \"echo two; exec sleep infinity\"]")
             try await a.type("apply", file)
-            #expect(try await a.type("rollback", file) == "default/web: is as before, and runs\n")
+            #expect(try await a.type("rollback", file) == "default/web: rolled back, running\n")
             try await eventually("the former version") {
                 try await a.type("logs", "web") == "one\ntwo\none\n"
             }
@@ -73,7 +73,7 @@ struct OneControllerTests {
             try await b.type("apply", try b.config("pair", Self.sleeps), try b.config("own", Self.sleeps))
             let before = try await a.launchers()
             let joined = try await b.mesh("join", "--host", "b", try await a.invite("--may-run", "*/*"))
-            #expect(joined.isSuccess && joined.error.contains("default/own: runs\n"), "\(joined)")
+            #expect(joined.isSuccess && joined.error.contains("default/own: running\n"), "\(joined)")
             #expect(
                 joined.error.contains("default/pair stays stopped: the domain has a workload of that name"),
                 "\(joined)")
@@ -81,12 +81,13 @@ struct OneControllerTests {
             for number in 1...2 {
                 try await eventually("the page at host \(number)") { try await answers(b, at: number) }
             }
-            #expect(try await a.type("apply", page).hasPrefix("default/page: nothing changed, and runs on "))
+            #expect(try await a.type("apply", page).hasPrefix("default/page: nothing changed, running on "))
 
             // As on one host: a live key, a need that nobody meets, a stop.
             _ = try a.config("page", Self.serves, "publish: [\"8090:8080\"]", "accepts: [client]")
             #expect(
-                try await a.type("apply", page).hasPrefix("default/page: took over accepts, and runs on "))
+                try await a.type("apply", page).hasPrefix(
+                    "default/page: updated accepts without a restart, running on "))
             let called = try await a.launch(
                 "client", ["--call", "page"], ["curl", "-sS", "-m", "15", "http://page.mesh:8080/"]
             )
@@ -169,7 +170,7 @@ struct OneControllerTests {
             let moved: String = try await hosts[0].type("apply", try file(2, stopSeconds: 300, on: hosts[0]))
             #expect(try runs() == "stop 1\nexit 1\n")
 
-            let isOnB: Bool = moved.contains("runs on b\n")
+            let isOnB: Bool = moved.contains("running on b\n")
             let (holder, other): (Host, Host) = isOnB ? (hosts[1], hosts[0]) : (hosts[0], hosts[1])
             let apply = try other.start(
                 ["mesh", "apply", try file(3, stopSeconds: 0, on: other)], as: "apply")

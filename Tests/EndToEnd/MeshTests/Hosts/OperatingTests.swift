@@ -12,7 +12,8 @@ struct OperatingTests {
         let code = try await hosts[0].invite("--may-run", "*/*", "--hosts", "\(hosts.count - 1)")
         for host in hosts.dropFirst() {
             let joined = try await host.mesh("join", "--host", host.name, code)
-            #expect(joined.isSuccess && joined.output.contains("it may operate the domain"), "\(joined)")
+            #expect(
+                joined.isSuccess && joined.output.contains("this host may operate the domain"), "\(joined)")
         }
     }
 

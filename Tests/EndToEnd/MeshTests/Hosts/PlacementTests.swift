@@ -12,7 +12,10 @@ struct PlacementTests {
         for host in hosts.dropFirst() {
             let code = try await hosts[0].invite("--may-run", "*")
             let joined = try await host.mesh("join", code)
-            #expect(joined.isSuccess && joined.output.contains("it may run default/*\n"), "\(joined)")
+            #expect(
+                joined.isSuccess
+                    && joined.output.contains("this host may run workloads that match default/*\n"),
+                "\(joined)")
         }
     }
 
@@ -50,7 +53,7 @@ struct PlacementTests {
         try await LocalNetwork.with("a", "b", "c") { hosts in
             try await join(hosts)
             let applied = try await hosts[0].mesh("apply", try page(hosts[0]))
-            #expect(applied.isSuccess && applied.output.hasPrefix("default/page: runs on "), "\(applied)")
+            #expect(applied.isSuccess && applied.output.hasPrefix("default/page: running on "), "\(applied)")
             for number in 1...3 {
                 try await eventually("an answer at host \(number)") { try await answers(hosts[0], number) }
             }
@@ -90,7 +93,7 @@ struct PlacementTests {
 
             _ = try page(hosts[0], "instances: 2", "hosts: [\(both[1])]")
             let moved = try await hosts[0].mesh("apply", file)
-            #expect(moved.output == "default/page: was changed, and runs on \(both[1])\n", "\(moved)")
+            #expect(moved.output == "default/page: updated, running on \(both[1])\n", "\(moved)")
             // A host without an operator's key can't place anything.
             let refused = try await hosts[1].mesh("rm", "page")
             #expect(refused.error.contains("no operator key"), "\(refused)")

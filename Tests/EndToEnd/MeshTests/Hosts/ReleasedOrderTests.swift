@@ -54,7 +54,7 @@ struct ReleasedOrderTests {
             if isDomain { try await site.awaitAll() }
             let preview = try await site.type(a, "apply", "--diff")
             #expect(!preview.contains("started") && !preview.contains("one instance at a time"), "\(preview)")
-            #expect(try await site.type(a, "apply").contains("runs on ") == isDomain)
+            #expect(try await site.type(a, "apply").contains("running on ") == isDomain)
             #expect(try await runs() == before)
             if !isDomain { try await site.type(a, "down") }
         }

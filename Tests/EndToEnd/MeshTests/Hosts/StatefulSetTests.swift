@@ -41,7 +41,7 @@ struct StatefulSetTests {
             let site = try await DataHosts(hosts)
             let a = hosts[0]
             let first = try await site.type(a, "apply", try a.mesh.write(manifest("one"), to: "db.yaml"))
-            #expect(hosts.allSatisfy { first.contains("runs on \($0.name)") }, "\(first)")
+            #expect(hosts.allSatisfy { first.contains("running on \($0.name)") }, "\(first)")
 
             try await site.type(a, "apply", try a.mesh.write(manifest("two"), to: "db.yaml"))
             var times: [Double] = []

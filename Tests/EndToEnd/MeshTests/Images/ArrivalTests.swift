@@ -66,7 +66,8 @@ struct ArrivalTests {
                 try write(command: "[/missing]")
                 let failed = try await docker.run(["mesh", "apply", "--from-docker"])
                 #expect(
-                    !failed.isSuccess && failed.error.contains("docker's project runs as before"), "\(failed)"
+                    !failed.isSuccess && failed.error.contains("docker's project is running as before"),
+                    "\(failed)"
                 )
                 let state = "{{.State.Running}} {{.HostConfig.RestartPolicy.Name}}"
                 let container = try await docker.type("docker", "ps", "-aq")

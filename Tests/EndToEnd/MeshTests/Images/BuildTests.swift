@@ -119,7 +119,7 @@ struct BuildTests {
             _ = try await apply()
             #expect(try await mesh.host("mesh", "exec", "web", "cat", "/word").output == "one\n")
             try mesh.write("two\n", to: "shop/shared/word")
-            #expect(try await apply().contains("shop/db: runs, and nothing changed"))
+            #expect(try await apply().contains("shop/db: running, nothing changed"))
             #expect(try await mesh.host("mesh", "exec", "web", "cat", "/word").output == "two\n")
             #expect(try await mesh.host("mesh", "rm", "shop/*").isSuccess)
         }

@@ -254,7 +254,7 @@ struct EjectTests {
                 }
                 let drained = try await a.mesh("hosts", "drain", first)
                 #expect(
-                    drained.error.contains("shop was ejected") && !drained.error.contains("has moved"),
+                    drained.error.contains("shop was ejected") && !drained.error.contains("moved to"),
                     "\(drained)")
             }
             for host in hosts { await host.stopHard() }

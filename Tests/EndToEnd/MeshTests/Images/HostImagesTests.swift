@@ -28,7 +28,7 @@ struct HostImagesTests {
 
             """, to: "said.yaml")
         let applied = try await host.mesh("apply", file)
-        #expect(applied.isSuccess && applied.output.contains("runs on \(name)"), "\(applied)")
+        #expect(applied.isSuccess && applied.output.contains("running on \(name)"), "\(applied)")
     }
 
     @Test(

@@ -34,7 +34,7 @@ struct ImageKeepingTests {
             try await maker.add("two", more: "echo 2 >etc/two", config: ["config.volume=/own"])
             let file = try write(mesh, "image: one")
             let applied = try await mesh.host("mesh", "apply", file)
-            #expect(applied.isSuccess && applied.output == "default/web: runs\n", "\(applied)")
+            #expect(applied.isSuccess && applied.output == "default/web: running\n", "\(applied)")
             #expect(try await runs(mesh) == [1, 1])
             #expect(try await mesh.host("mesh", "restart", "web").isSuccess)
             #expect(try await runs(mesh) == [2, 2])
@@ -45,7 +45,7 @@ struct ImageKeepingTests {
             let third = try await maker.make("three", more: "echo 3 >etc/two", config: ["config.volume=/own"])
             #expect(try await mesh.host("mesh", "image", "import", third, "two").isSuccess)
             let other = try await mesh.host("mesh", "apply", file)
-            #expect(other.output == "default/web: was restarted, and runs\n", "\(other)")
+            #expect(other.output == "default/web: restarted, running\n", "\(other)")
             #expect(try await runs(mesh) == [1, 4])
             #expect(try await mesh.host("mesh", "rm", "web").isSuccess)
             try await eventually("the changes to be gone") {

@@ -60,7 +60,7 @@ struct ImageUpdateTests {
                 let rows = try await a.rows()
                 return rows.count == 1 && rows[0]["launcher_pid"].number != first["shop/web.1"]
             }
-            #expect(try await a.type("image", "update", "web").contains("has the newest image"))
+            #expect(try await a.type("image", "update", "web").contains("image is up to date"))
 
             _ = try await server.end()
             try await wait(for: "shop/web couldn't be updated", in: "ps", on: a)

@@ -33,13 +33,13 @@ struct LayerTests {
             #expect(
                 try await mesh.host("mesh", "image", "prune", "--dry-run").output
                     == "app:1: would be removed\n")
-            #expect(try await mesh.host("mesh", "image", "prune").output == "app:1: is removed\n")
+            #expect(try await mesh.host("mesh", "image", "prune").output == "app:1: removed\n")
             #expect(
                 try FileManager.default.contentsOfDirectory(atPath: mesh.state + "/images/trees").count == 2)
             #expect(try await mesh.host("mesh", "rollback", "app").isSuccess)
             #expect(try await mesh.host("mesh", "exec", "app", "cat", "/data/file").output == "2\n")
             #expect(try await mesh.host("mesh", "rm", "app").isSuccess)
-            #expect(try await mesh.host("mesh", "image", "rm", "app:3").output == "app:3: is removed\n")
+            #expect(try await mesh.host("mesh", "image", "rm", "app:3").output == "app:3: removed\n")
         }
     }
 }

@@ -36,7 +36,7 @@ struct RegistryTests {
             let none = try await mesh.host(
                 "mesh", "image", "pull", "\(registry)/shop/none", "\(registry)/shop/small:1")
             #expect(none.ending == .exited(1) && none.error.contains("has no"), "\(none)")
-            #expect(none.output.contains("shop/small:1: is here"), "\(none)")
+            #expect(none.output.contains("shop/small:1: pulled"), "\(none)")
         }
     }
 

@@ -148,7 +148,7 @@ struct SentProjectTests {
                 "mkdir html; echo 1 >html/page; mesh up -d; mesh stop shop/web; mesh start; mesh run shop/web busybox cat /www/page; mesh down"
             #expect(
                 try await shell.type(laptop + script)
-                    == "shop/web: runs\nshop/web: has ended\nshop/web: runs\n1\nshop/web: is removed")
+                    == "shop/web: running\nshop/web: stopped\nshop/web: running\n1\nshop/web: removed")
         }
     }
 

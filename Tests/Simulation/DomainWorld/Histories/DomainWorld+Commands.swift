@@ -159,7 +159,7 @@ extension DomainWorld {
         type("volume move \(volume) \(target)", as: .move, on: host) { hosts in
             let group: VolumeGroup = try hosts.group(withVolume: volume)
             guard group.candidates(among: try hosts.all()).contains(target) else { return }
-            Notices.send(try GroupMove(group, to: target, hosts).carryOut())
+            Notices.send(try GroupMove(group, to: target, hosts).carryOut().text)
         }
     }
 

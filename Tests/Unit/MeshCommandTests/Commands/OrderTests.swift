@@ -21,7 +21,9 @@ import Workloads
                 "/reload": .init(200, #"{"changed":["accepts","calls"]}"#),
             ])
         let answer = try mesh.answer("reload", "web")
-        #expect(answer == CommandOutput(text: "default/web (3f9a01c2): took over accepts, calls\n"))
+        #expect(
+            answer
+                == CommandOutput(text: "default/web (3f9a01c2): updated accepts, calls without a restart\n"))
         let posted = try WorkloadConfiguration(canonical: try #require(sidecar.body(of: "POST /reload")))
         #expect(posted.accepts.map(\.from.description) == ["default/client"])
     }

@@ -128,7 +128,7 @@ struct ComposeDialectTests {
                     $0["volume"].text?.contains("db_") == true && $0["volume"].text?.contains("@") == true
                 })
             let plain = try await domain.type(b, "compose", "-p", "p", "down")
-            #expect(plain.contains("p/db: is removed"), "\(plain)")
+            #expect(plain.contains("p/db: removed"), "\(plain)")
         }
     }
 

@@ -38,7 +38,7 @@ struct InstancesTests {
             // Applied again, it has as many as before.
             #expect(
                 try await mesh.host("mesh", "apply", file).output
-                    == "default/busy: runs, and nothing changed\n")
+                    == "default/busy: running, nothing changed\n")
             #expect(try await kept(mesh, "busy").count == 3)
             try mesh.write("", to: "idle")
             try await eventually("one instance", within: .seconds(90)) {

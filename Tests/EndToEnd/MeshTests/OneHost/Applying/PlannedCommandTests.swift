@@ -87,7 +87,7 @@ struct PlannedCommandTests {
             #expect(
                 refused.ending == .exited(1) && refused.error.contains("in use by shop/tool"), "\(refused)")
             try await shell.type("mesh exec db busybox true")
-            #expect(try await shell.type("mesh stop") == "shop/db: has ended\nshop/tool: has ended")
+            #expect(try await shell.type("mesh stop") == "shop/db: stopped\nshop/tool: stopped")
         }
     }
 

@@ -24,7 +24,9 @@ struct ScheduleTests {
             }
             let file = try config("{at: \"0 3 1 1 *\", zone: Europe/Berlin}")
             let applied = try await mesh.host("mesh", "apply", file)
-            #expect(applied.isSuccess && applied.output.hasPrefix("default/job: runs next in "), "\(applied)")
+            #expect(
+                applied.isSuccess && applied.output.hasPrefix("default/job: scheduled, next run in "),
+                "\(applied)")
             let listed = try await mesh.host("mesh", "ps")
             #expect(listed.isSuccess && listed.output.contains("runs next"), "\(listed)")
             let now = try await mesh.host("mesh", "restart", "job")

@@ -127,7 +127,7 @@ struct WatchTests {
             let host = hosts[0]
             try await host.installSecondRelease()
             try await host.install(try Executables.directory.get(), names: ["mesh"])
-            #expect(try await host.type("apply", try host.sleeper("idle")).contains("default/idle: runs"))
+            #expect(try await host.type("apply", try host.sleeper("idle")).contains("default/idle: running"))
             try await host.type("rm", "idle")
             #expect(try await host.launchers().isEmpty)
         }

@@ -149,7 +149,8 @@ struct ReloadTests {
             try await web.listens(on: 8080)
             try mesh.write(Nginx.workload(mesh, accepts: []) + "version: 8\n", to: "web.yaml")
             let reload = try await mesh.host("mesh", "reload", "web")
-            #expect(reload.isSuccess && reload.output.contains("took over accepts"), "\(reload)")
+            #expect(
+                reload.isSuccess && reload.output.contains("updated accepts without a restart"), "\(reload)")
             for (name, isServed) in [("late", true), ("client", false)] {
                 let page = try await mesh.run(
                     name, calls: ["web"], command: Curl.page("http://web.mesh:8080/"))

@@ -62,7 +62,7 @@ struct ForwardTests {
             let command = try mesh.start(
                 ["mesh", "forward", "--as", "jo", "\(bulk):7000:bulk:7000", "\(many):7000:echo:7000"],
                 as: "forward")
-            try await command.says("\(many):7000 leads to echo:7000")
+            try await command.says("forwarding \(many):7000 to echo:7000")
             let sent = try await mesh.start(
                 try mesh.python("sends", Peer.sendsThenReads, bulk, "50000000"), as: "sends"
             ).outcome()

@@ -29,7 +29,7 @@ struct ProgramsTests {
                 "    environment: {QUEUE: mail}", "    folder: jobs",
                 "  once: {command: [sh, -c, \"echo done; exit 4\"], restart: no}")
             let applied = try await mesh.host("mesh", "apply", file)
-            #expect(applied.isSuccess && applied.output == "default/shop: runs\n", "\(applied)")
+            #expect(applied.isSuccess && applied.output == "default/shop: running\n", "\(applied)")
             let client = try await mesh.run(
                 "client", calls: ["shop"],
                 command: [
