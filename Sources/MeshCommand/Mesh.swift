@@ -90,7 +90,6 @@ struct Mesh: ParsableCommand {
             64 usage error.
             """,
         version: Release.version,
-        // Each subcommand must also be listed in `CommandList.overview`.
         subcommands: [
             Plan.self, Apply.self, Ps.self, Status.self, Logs.self, Exec.self, Run.self, Stop.self,
             Restart.self, Rm.self, Rollback.self, Why.self, Check.self, Invite.self, Join.self,
