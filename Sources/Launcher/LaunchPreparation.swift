@@ -38,7 +38,7 @@ struct LaunchPreparation {
         if arguments.forwards, configuration.isGateway {
             for index in configuration.publish.indices { configuration.publish[index].isForwarded = true }
         }
-        return configuration.withoutRelay
+        return configuration.withoutRelayProgram
     }
 
     /// The name of the local trust domain, or nil if it is unknown or no flag needs it.
@@ -198,7 +198,7 @@ struct LaunchPreparation {
     private func imagePrograms(
         _ configuration: WorkloadConfiguration, _ instance: InstanceID, _ paths: MeshPaths
     ) throws(LaunchFailure) -> [ImagePreparation.Prepared] {
-        let own = configuration.leader.map(configuration.alone) ?? configuration
+        let own = configuration.primaryProgram.map(configuration.withOnlyProgram) ?? configuration
         guard !own.image.name.isEmpty else { return [] }
         var preparation = ImagePreparation(
             configuration: own, paths: paths, account: account, programs: programs,
@@ -209,7 +209,7 @@ struct LaunchPreparation {
             arguments.command.isEmpty ? own.command.map { SystemText($0) } : givenCommand)
         var prepared = [first]
         for program in LaunchPreparation.parts(configuration) {
-            preparation.configuration = configuration.alone(program)
+            preparation.configuration = configuration.withOnlyProgram(program)
             preparation.part = (program.name, first.image.changes)
             prepared.append(try preparation.prepare(program.command.map { SystemText($0) }))
         }
@@ -218,7 +218,7 @@ struct LaunchPreparation {
 
     /// Returns the programs that have their own image, except the one that provides the workload's main image.
     private static func parts(_ configuration: WorkloadConfiguration) -> [WorkloadProgram] {
-        configuration.programs.filter { $0.hasImage && $0 != configuration.leader }
+        configuration.programs.filter { $0.hasImage && $0 != configuration.primaryProgram }
     }
 
     /// Changes to the configured working directory, then finds the command of a program that runs without an image.
@@ -304,7 +304,8 @@ struct LaunchPreparation {
     /// Throws if the launcher is running inside a workload, where the required kernel interfaces and mesh's directories are
     /// unavailable.
     private static func refuseNesting() throws(LaunchFailure) {
-        guard let resolver = FileBytes.read("/etc/resolv.conf"), WorkloadResolver.isNamed(in: resolver) else {
+        guard let resolver = FileBytes.read("/etc/resolv.conf"), WorkloadResolver.isConfigured(in: resolver)
+        else {
             return
         }
         throw LaunchFailure(

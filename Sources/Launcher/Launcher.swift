@@ -61,7 +61,7 @@ package enum Launcher {
             StandardStreams.printError("warning: \(warning.error)")
         }
         // Warn only if flags changed the access rules, because the config compiler has already warned about the file's entries.
-        for warning in configuration.httpDoubts() where arguments.overrides.changesAccess {
+        for warning in configuration.httpWarnings() where arguments.overrides.changesAccess {
             StandardStreams.printError("warning: \(warning.error)")
         }
         // The cgroup is set up before the sidecar starts. Its limits don't apply to the sidecar.

@@ -109,7 +109,7 @@ struct Reload: Command {
         }
         let flags = instance.flags
         var merged = compiled.onto(instance.configuration)
-        flags.extend(&merged)
+        flags.apply(&merged)
         if flags.givesCommand, let running = instance.configuration { merged.command = running.command }
         if let contradiction = merged.contradictions().first {
             throw CommandError(

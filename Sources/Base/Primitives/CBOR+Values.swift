@@ -29,12 +29,12 @@ extension CBOR {
 extension CBORFields {
     /// Returns the elements of an array field that `parse` accepts, skipping the rest. Empty if the field is missing or has
     /// another type.
-    package func understood<T>(_ key: UInt64, as parse: (CBOR) -> T?) -> [T] {
+    package func parsableElements<T>(_ key: UInt64, as parse: (CBOR) -> T?) -> [T] {
         self[key]?.asArray?.compactMap(parse) ?? []
     }
 
     /// Returns the entries of a map field that `parse` accepts, skipping the rest. Empty if the field is missing or has another type.
-    package func understoodMembers<T>(_ key: UInt64, as parse: (CBOR) -> T?) -> [String: T] {
+    package func parsableMembers<T>(_ key: UInt64, as parse: (CBOR) -> T?) -> [String: T] {
         self[key]?.asMembers?.compactMapValues(parse) ?? [:]
     }
 }

@@ -55,25 +55,25 @@ extension CBOR {
 
     func encode(into out: inout [UInt8]) {
         switch self {
-        case .unsigned(let value): CBOR.head(0, value, &out)
-        case .negative(let value): CBOR.head(1, value, &out)
+        case .unsigned(let value): CBOR.appendHead(0, value, &out)
+        case .negative(let value): CBOR.appendHead(1, value, &out)
         case .bytes(let bytes):
-            CBOR.head(2, UInt64(bytes.count), &out)
+            CBOR.appendHead(2, UInt64(bytes.count), &out)
             out += bytes
         case .text(let text):
             let utf8 = Array(text.utf8)
-            CBOR.head(3, UInt64(utf8.count), &out)
+            CBOR.appendHead(3, UInt64(utf8.count), &out)
             out += utf8
         case .array(let items):
-            CBOR.head(4, UInt64(items.count), &out)
+            CBOR.appendHead(4, UInt64(items.count), &out)
             for item in items { item.encode(into: &out) }
         case .map(let pairs):
-            CBOR.head(5, UInt64(pairs.count), &out)
+            CBOR.appendHead(5, UInt64(pairs.count), &out)
             // Sort unsigned keys numerically. That gives the same order as sorting their encodings, and saves one allocation per field.
             let numbers: [UInt64] = pairs.compactMap { $0.key.asUnsigned }
             if numbers.count == pairs.count {
                 for index in numbers.indices.sorted(by: { numbers[$0] < numbers[$1] }) {
-                    CBOR.head(0, numbers[index], &out)
+                    CBOR.appendHead(0, numbers[index], &out)
                     pairs[index].value.encode(into: &out)
                 }
                 return
@@ -88,7 +88,7 @@ extension CBOR {
         }
     }
 
-    private static func head(_ major: UInt8, _ value: UInt64, _ out: inout [UInt8]) {
+    private static func appendHead(_ major: UInt8, _ value: UInt64, _ out: inout [UInt8]) {
         let top = major << 5
         switch value {
         case 0..<24: out.append(top | UInt8(value))
@@ -132,15 +132,15 @@ private struct CBORReader {
     mutating func item(depth: Int) throws(CBORError) -> CBOR {
         guard depth <= Limits.cborDepthMaximum else { throw .tooDeep(at: offset) }
         let start = offset
-        let first = try byte()
-        if first >> 5 == 7 { return try simple(first, at: start) }
-        let value = try argument(first & 0x1F, at: start)
+        let first = try readByte()
+        if first >> 5 == 7 { return try simpleValue(first, at: start) }
+        let value = try readArgument(first & 0x1F, at: start)
         switch first >> 5 {
         case 0: return .unsigned(value)
         case 1: return .negative(value)
-        case 2: return .bytes(Array(try take(value)))
+        case 2: return .bytes(Array(try readBytes(value)))
         case 3:
-            guard let text = String(validating: try take(value), as: UTF8.self) else {
+            guard let text = String(validating: try readBytes(value), as: UTF8.self) else {
                 throw .notCanonical(at: start)
             }
             return .text(text)
@@ -150,7 +150,7 @@ private struct CBORReader {
         }
     }
 
-    private func simple(_ first: UInt8, at start: Int) throws(CBORError) -> CBOR {
+    private func simpleValue(_ first: UInt8, at start: Int) throws(CBORError) -> CBOR {
         switch first {
         case 0xF4: return .bool(false)
         case 0xF5: return .bool(true)
@@ -186,20 +186,20 @@ private struct CBORReader {
         return pairs
     }
 
-    private mutating func byte() throws(CBORError) -> UInt8 {
+    private mutating func readByte() throws(CBORError) -> UInt8 {
         guard offset < bytes.count else { throw .truncated(at: offset) }
         defer { offset += 1 }
         return bytes[offset]
     }
 
-    private mutating func take(_ count: UInt64) throws(CBORError) -> ArraySlice<UInt8> {
+    private mutating func readBytes(_ count: UInt64) throws(CBORError) -> ArraySlice<UInt8> {
         guard count <= UInt64(bytes.count - offset) else { throw .truncated(at: offset) }
         defer { offset += Int(count) }
         return bytes[offset..<offset + Int(count)]
     }
 
     /// Reads the integer argument of an item's head. Throws if it isn't in its shortest encoding.
-    private mutating func argument(_ info: UInt8, at start: Int) throws(CBORError) -> UInt64 {
+    private mutating func readArgument(_ info: UInt8, at start: Int) throws(CBORError) -> UInt64 {
         let byteCount: Int
         let least: UInt64
         switch info {
@@ -219,7 +219,7 @@ private struct CBORReader {
         default: throw .unsupported(at: start)
         }
         var value: UInt64 = 0
-        for byte in try take(UInt64(byteCount)) { value = value << 8 | UInt64(byte) }
+        for byte in try readBytes(UInt64(byteCount)) { value = value << 8 | UInt64(byte) }
         guard value >= least else { throw .notCanonical(at: start) }
         return value
     }

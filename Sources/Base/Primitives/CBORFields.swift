@@ -79,13 +79,15 @@ package struct CBORFields: Sendable {
 
     /// Throws `CBORError.unexpected` unless the condition holds.
     package func require(_ condition: Bool, _ name: String? = nil) throws(CBORError) {
-        guard condition else { throw refusal(name) }
+        guard condition else { throw invalidFieldError(name) }
     }
 
-    package func refusal(_ name: String? = nil) -> CBORError { .unexpected(field: name ?? structure) }
+    package func invalidFieldError(_ name: String? = nil) -> CBORError {
+        .unexpected(field: name ?? structure)
+    }
 
     private func required<T>(_ value: T?, _ name: String?) throws(CBORError) -> T {
-        guard let value else { throw refusal(name) }
+        guard let value else { throw invalidFieldError(name) }
         return value
     }
 }
@@ -152,7 +154,7 @@ extension CBORFields {
     package func isTrue(_ key: UInt64) -> Bool { self[key]?.asBool == true }
 
     /// Reads an enum case from its integer raw value.
-    package func choice<T: RawRepresentable>(_ key: UInt64, _ name: String? = nil) throws(CBORError) -> T
+    package func enumCase<T: RawRepresentable>(_ key: UInt64, _ name: String? = nil) throws(CBORError) -> T
     where T.RawValue: FixedWidthInteger {
         try required(T(rawValue: integer(key, name)), name)
     }
@@ -163,7 +165,9 @@ extension CBORFields {
 extension CBORFields {
     /// Reads a text string of at most `maximum` bytes.
     package func text(_ key: UInt64, _ name: String? = nil, maximum: Int = .max) throws(CBORError) -> String {
-        guard case .text(let value)? = self[key], value.utf8.count <= maximum else { throw refusal(name) }
+        guard case .text(let value)? = self[key], value.utf8.count <= maximum else {
+            throw invalidFieldError(name)
+        }
         return value
     }
 
@@ -175,7 +179,7 @@ extension CBORFields {
     }
 
     /// Reads an enum case from its string raw value.
-    package func choice<T: RawRepresentable<String>>(_ key: UInt64, _ name: String? = nil) throws(CBORError)
+    package func enumCase<T: RawRepresentable<String>>(_ key: UInt64, _ name: String? = nil) throws(CBORError)
         -> T
     {
         try required(T(rawValue: text(key, name)), name)
@@ -187,7 +191,7 @@ extension CBORFields {
     ) throws(CBORError) -> [UInt8] {
         guard case .bytes(let value)? = self[key], count == nil || value.count == count,
             value.count <= maximum
-        else { throw refusal(name) }
+        else { throw invalidFieldError(name) }
         return value
     }
 
@@ -208,7 +212,8 @@ extension CBORFields {
     }
 
     /// Decodes a nested structure with `read`, or returns nil if the field is null or missing.
-    package func unlessNull<T>(_ key: UInt64, as read: (CBOR) throws(CBORError) -> T) throws(CBORError) -> T?
+    package func optionalValue<T>(_ key: UInt64, as read: (CBOR) throws(CBORError) -> T) throws(CBORError)
+        -> T?
     {
         guard let item = self[key], item != .null else { return nil }
         return try read(item)
@@ -217,7 +222,9 @@ extension CBORFields {
     package func array(_ key: UInt64, _ name: String? = nil, atMost maximum: Int = .max) throws(CBORError)
         -> [CBOR]
     {
-        guard case .array(let items)? = self[key], items.count <= maximum else { throw refusal(name) }
+        guard case .array(let items)? = self[key], items.count <= maximum else {
+            throw invalidFieldError(name)
+        }
         return items
     }
 
@@ -257,7 +264,7 @@ extension CBORFields {
     package func members<T>(
         _ key: UInt64, _ name: String? = nil, atMost maximum: Int = .max, as parse: (CBOR) -> T?
     ) throws(CBORError) -> [String: T] {
-        guard case .map(let pairs)? = self[key], pairs.count <= maximum else { throw refusal(name) }
+        guard case .map(let pairs)? = self[key], pairs.count <= maximum else { throw invalidFieldError(name) }
         var members: [String: T] = [:]
         for pair in pairs {
             let value: T = try required(parse(pair.value), name)

@@ -5,7 +5,7 @@ package struct GlobPattern: Sendable {
     package init(_ pattern: [UInt8]) { self.pattern = pattern }
 
     /// Whether the pattern is `*`, which matches everything.
-    package var isEverything: Bool { pattern == [UInt8(ascii: "*")] }
+    package var matchesEverything: Bool { pattern == [UInt8(ascii: "*")] }
 
     package func matches(_ text: [UInt8], ignoringCase: Bool = false) -> Bool {
         text.withUnsafeBytes { matches($0, ignoringCase: ignoringCase) }
@@ -24,7 +24,7 @@ package struct GlobPattern: Sendable {
                 retry = (position, index)
                 continue
             }
-            if position < pattern.count, let next = step(position, text[index], ignoringCase) {
+            if position < pattern.count, let next = matchElement(position, text[index], ignoringCase) {
                 position = next
                 index += 1
                 continue
@@ -39,18 +39,18 @@ package struct GlobPattern: Sendable {
     }
 
     /// Matches one pattern element against `byte`. Returns the pattern position after the element, or nil if it doesn't match.
-    private func step(_ index: Int, _ byte: UInt8, _ ignoringCase: Bool) -> Int? {
+    private func matchElement(_ index: Int, _ byte: UInt8, _ ignoringCase: Bool) -> Int? {
         func fold(_ byte: UInt8) -> UInt8 { ignoringCase ? byte.lowercased : byte }
         switch pattern[index] {
         case UInt8(ascii: "?"): return index + 1
-        case UInt8(ascii: "["): return classEnd(index + 1, fold(byte), fold)
+        case UInt8(ascii: "["): return matchCharacterClass(index + 1, fold(byte), fold)
         case UInt8(ascii: "\\") where index + 1 < pattern.count:
             return fold(pattern[index + 1]) == fold(byte) ? index + 2 : nil
         default: return fold(pattern[index]) == fold(byte) ? index + 1 : nil
         }
     }
 
-    private func classEnd(_ start: Int, _ byte: UInt8, _ fold: (UInt8) -> UInt8) -> Int? {
+    private func matchCharacterClass(_ start: Int, _ byte: UInt8, _ fold: (UInt8) -> UInt8) -> Int? {
         var position = start
         let isNegated = position < pattern.count && pattern[position] == UInt8(ascii: "^")
         if isNegated { position += 1 }

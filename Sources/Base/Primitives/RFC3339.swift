@@ -5,7 +5,7 @@ extension WallTime {
         let latest: Int64 = 253_402_300_799_999
         let clamped = min(max(milliseconds, earliest), latest)
         let (days, ofDay) = WallTime.floorDivide(clamped, 86_400_000)
-        let (year, month, day) = WallTime.civil(daysSinceEpoch: days)
+        let (year, month, day) = WallTime.civilDate(daysSinceEpoch: days)
         let seconds = ofDay / 1000
         return String(unsafeUninitializedCapacity: 24) { text in
             var count = 0
@@ -26,7 +26,7 @@ extension WallTime {
 
     /// Returns the proleptic Gregorian date of a day counted from 1970-01-01. The algorithm starts years in March, so that the
     /// leap day comes last, and uses 400-year eras, which always have 146,097 days.
-    package static func civil(daysSinceEpoch days: Int64) -> (year: Int64, month: Int64, day: Int64) {
+    package static func civilDate(daysSinceEpoch days: Int64) -> (year: Int64, month: Int64, day: Int64) {
         let (era, dayOfEra) = floorDivide(days + 719_468, 146_097)
         let yearOfEra =
             (dayOfEra - dayOfEra / 1460 + dayOfEra / 36_524 - dayOfEra / 146_096) / 365

@@ -29,7 +29,7 @@ package struct VersionedFields: Sendable {
         package static let minimumReader: UInt64 = 1
     }
 
-    package enum Refusal: Error, Equatable, Sendable {
+    package enum DecodingFailure: Error, Equatable, Sendable {
         case needsReader(version: UInt64)
         case unknownCriticalField(UInt64)
         case malformed(CBORError)
@@ -56,7 +56,7 @@ package struct VersionedFields: Sendable {
     ///   - later: the known keys that were added after the first schema.
     package init(
         canonical bytes: [UInt8], of structure: String, keys: ClosedRange<UInt64>, later: Set<UInt64> = []
-    ) throws(Refusal) {
+    ) throws(DecodingFailure) {
         let fields: CBORFields
         let version: StructureVersion
         do {

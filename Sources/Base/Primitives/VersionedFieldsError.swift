@@ -16,7 +16,7 @@ extension VersionedFieldsError {
         }
     }
 
-    package init(_ refusal: VersionedFields.Refusal) {
+    package init(_ refusal: VersionedFields.DecodingFailure) {
         switch refusal {
         case .needsReader(let version): self = .needsReader(version: version)
         case .unknownCriticalField(let key): self = .unknownCriticalField(key)

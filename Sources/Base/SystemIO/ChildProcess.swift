@@ -5,7 +5,7 @@ import Glibc
 
 package struct ChildProcess {
     /// An action on the child's file descriptors. The actions are applied in order.
-    package enum Descriptor {
+    package enum DescriptorAction {
         case copy(Int32, to: Int32)
         case null(Int32)
         case close(Int32)
@@ -23,7 +23,7 @@ package struct ChildProcess {
     package var program: String?
     /// The child's environment variables; nil to inherit this process's environment.
     package var variables: [String]?
-    package var descriptors: [Descriptor]
+    package var descriptors: [DescriptorAction]
     package var group = Group.inherited
     /// Whether the child starts with an empty signal mask, instead of inheriting this process's blocked signals.
     package var unblocksSignals = false
@@ -31,7 +31,7 @@ package struct ChildProcess {
     /// POSIX_SPAWN_SETSID, a GNU extension of <spawn.h> that Swift's Glibc leaves out.
     private static let newSession: Int32 = 0x80
 
-    package init(_ words: [String], descriptors: [Descriptor] = []) {
+    package init(_ words: [String], descriptors: [DescriptorAction] = []) {
         self.words = words
         self.descriptors = descriptors
     }

@@ -7,9 +7,11 @@ extension MonotonicTime {
 
     /// Returns the time on the clock that stops while the machine is suspended, as timeouts for local processes require. Never
     /// compare it with `current()`.
-    package static func awake() -> MonotonicTime { MonotonicTime(clock: CLOCK_MONOTONIC) }
+    package static func excludingSuspend() -> MonotonicTime { MonotonicTime(clock: CLOCK_MONOTONIC) }
 
-    package static func awakeMilliseconds() -> Int { Int(awake().nanoseconds / 1_000_000) }
+    package static func millisecondsExcludingSuspend() -> Int {
+        Int(excludingSuspend().nanoseconds / 1_000_000)
+    }
 
     private init(clock: clockid_t) {
         var time: timespec = timespec()

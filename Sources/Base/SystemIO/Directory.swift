@@ -8,26 +8,26 @@ package enum Directory {
     package static func make(_ path: String, mode: mode_t = 0o700, parentMode: mode_t) throws(FileError)
         -> Bool
     {
-        if let isNew = try? makeOne(path, mode: mode) { return isNew }
+        if let isNew = try? makeSingleDirectory(path, mode: mode) { return isNew }
         for part in path.split(separator: "/").dropLast() {
-            _ = try makeOne(String(path[..<part.endIndex]), mode: parentMode)
+            _ = try makeSingleDirectory(String(path[..<part.endIndex]), mode: parentMode)
         }
-        return try makeOne(path, mode: mode)
+        return try makeSingleDirectory(path, mode: mode)
     }
 
     /// Creates a directory and its missing parents with exactly this mode, and syncs the new ones to disk.
     package static func makeDurably(_ path: String, mode: mode_t = 0o700) throws(FileError) {
         for part in path.split(separator: "/") {
             let directory: String = String(path[..<part.endIndex])
-            guard try makeOne(directory, mode: mode) else { continue }
+            guard try makeSingleDirectory(directory, mode: mode) else { continue }
             chmod(directory, mode)
-            guard Durable.sync(directory) || errno == EINVAL, Durable.syncName(directory) else {
+            guard Durable.sync(directory) || errno == EINVAL, Durable.syncDirectoryEntry(directory) else {
                 throw FileError(directory, call: "fsync")
             }
         }
     }
 
-    private static func makeOne(_ path: String, mode: mode_t) throws(FileError) -> Bool {
+    private static func makeSingleDirectory(_ path: String, mode: mode_t) throws(FileError) -> Bool {
         if mkdir(path, mode) == 0 { return true }
         let code: Int32 = errno
         // Check for existence too, because some file systems report a write error before they look up the name.

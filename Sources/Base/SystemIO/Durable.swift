@@ -7,25 +7,25 @@ import Glibc
 
 package enum Durable {
     /// Syncs a file's content, or the names in a directory.
-    package static func sync(_ path: String) -> Bool { opening(path) { fsync($0) } }
+    package static func sync(_ path: String) -> Bool { withOpenFile(path) { fsync($0) } }
 
     /// Syncs everything on this path's file system. For a tree, that is quicker than syncing each file.
-    package static func syncDisk(of path: String) -> Bool { opening(path) { mesh_sync_disk($0) } }
+    package static func syncFileSystem(of path: String) -> Bool { withOpenFile(path) { mesh_sync_disk($0) } }
 
     /// Syncs the parent directory, to persist the creation or removal of `path`. Succeeds if that directory is unreadable or
     /// doesn't support syncing.
     @discardableResult
-    package static func syncName(_ path: String) -> Bool {
+    package static func syncDirectoryEntry(_ path: String) -> Bool {
         let parent = path.utf8.lastIndex(of: UInt8(ascii: "/")).map { String(path[..<$0]) + "/" } ?? "."
         return sync(parent) || errno == EACCES || errno == EINVAL
     }
 
     /// Renames the temporary file `draft`, which must already be synced, and syncs the new name to disk.
     package static func rename(_ draft: String, to location: String) -> Bool {
-        Glibc.rename(draft, location) == 0 && syncName(location)
+        Glibc.rename(draft, location) == 0 && syncDirectoryEntry(location)
     }
 
-    private static func opening(_ path: String, _ call: (Int32) -> Int32) -> Bool {
+    private static func withOpenFile(_ path: String, _ call: (Int32) -> Int32) -> Bool {
         let file = open(path, O_RDONLY | O_CLOEXEC)
         guard file >= 0 else { return false }
         defer { close(file) }

@@ -17,7 +17,7 @@ extension FileBytes {
         let file: Int32 = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, mode)
         guard file >= 0 else { throw FileError(path, call: "open") }
         defer { close(file) }
-        try fill(file, at: path, with: bytes, isDurable: isDurable, prepare: prepare)
+        try writeNewFile(file, at: path, with: bytes, isDurable: isDurable, prepare: prepare)
     }
 
     /// Creates or replaces a file atomically: a reader sees either the complete old content or the complete new content.
@@ -33,18 +33,19 @@ extension FileBytes {
         do {
             let draft: DraftFile = try DraftFile(named: draft ?? path + draftSuffix, mode: mode)
             defer { close(draft.descriptor) }
-            try fill(draft.descriptor, at: draft.path, with: bytes, isDurable: isDurable, prepare: prepare)
+            try writeNewFile(
+                draft.descriptor, at: draft.path, with: bytes, isDurable: isDurable, prepare: prepare)
             guard rename(draft.path, path) == 0 else {
                 let error = FileError(path, call: "rename")
                 unlink(draft.path)
                 throw error
             }
         }
-        guard !isDurable || Durable.syncName(path) else { throw FileError(path, call: "fsync") }
+        guard !isDurable || Durable.syncDirectoryEntry(path) else { throw FileError(path, call: "fsync") }
     }
 
     /// Writes a new file's content, and removes the file if that fails.
-    private static func fill(
+    private static func writeNewFile(
         _ file: Int32, at path: String, with bytes: [UInt8], isDurable: Bool, prepare: (Int32) -> Bool
     ) throws(FileError) {
         do throws(FileError) {
@@ -66,7 +67,7 @@ extension FileBytes {
     }
 
     /// Writes a setting in /proc or /sys, which requires its value in a single write(2). Returns false with errno set on failure.
-    package static func set(_ path: String, to value: String) -> Bool {
+    package static func writeKernelSetting(_ path: String, to value: String) -> Bool {
         let file: Int32 = open(path, O_WRONLY | O_CLOEXEC)
         guard file >= 0 else { return false }
         defer { close(file) }
@@ -83,7 +84,7 @@ extension FileBytes {
 
     /// Like `replace`, but without syncing. If that fails, as on a full disk, overwrites the file in place when the content fits
     /// in its allocated blocks.
-    package static func replaceOrReuse(_ path: String, with bytes: [UInt8]) -> Bool {
+    package static func replaceOrOverwrite(_ path: String, with bytes: [UInt8]) -> Bool {
         if (try? replace(path, with: bytes, isDurable: false)) != nil { return true }
         let file: Int32 = open(path, O_WRONLY | O_CLOEXEC | O_NOFOLLOW)
         guard file >= 0 else { return false }
@@ -100,14 +101,14 @@ extension FileBytes {
         guard former != bytes else { return }
         if let former, former.count == bytes.count {
             let offsets: [Int] = bytes.indices.filter { bytes[$0] != former[$0] }
-            if offsets.count == 1, change(path, at: offsets[0], to: bytes[offsets[0]]) { return }
+            if offsets.count == 1, overwriteByte(path, at: offsets[0], to: bytes[offsets[0]]) { return }
         }
         try replace(path, with: bytes, isDurable: isDurable)
     }
 
     /// Overwrites one byte in place, which needs no free disk space. After a power failure, the file has either the old byte or
     /// the new one.
-    private static func change(_ path: String, at offset: Int, to byte: UInt8) -> Bool {
+    private static func overwriteByte(_ path: String, at offset: Int, to byte: UInt8) -> Bool {
         let file: Int32 = open(path, O_WRONLY | O_CLOEXEC | O_NOFOLLOW)
         guard file >= 0 else { return false }
         defer { close(file) }

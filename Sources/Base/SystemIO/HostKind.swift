@@ -39,7 +39,7 @@ package enum HostKind: Equatable, Sendable {
 
     /// A suffix that suggests `--beside`, for advice about a launch that a container's settings prevent. Empty outside
     /// application containers.
-    package var alternative: String {
+    package var besideModeSuggestion: String {
         self == .container
             ? "; or run mesh-launch --beside, which needs no such setting (see docs/guides/containers.md)"
             : ""
@@ -50,16 +50,16 @@ package enum HostKind: Equatable, Sendable {
         "use the seccomp profile /usr/share/doc/mesh/container/seccomp.json (docker: "
             + "--security-opt seccomp=FILE, Kubernetes: "
             + "seccompProfile type Localhost), and an AppArmor profile that allows mounts"
-            + container.alternative
+            + container.besideModeSuggestion
     }
 
     /// The advice to show when /proc can't be mounted.
-    package var adviceForProcesses: String {
+    package var adviceForProcMount: String {
         self == .lxc
             ? "on the container's host, allow nesting (Proxmox: pct set ID --features nesting=1; Incus: security.nesting=true)"
             : "in a container, unmask /proc (docker: --security-opt systempaths=unconfined, podman:"
                 + " --security-opt unmask=ALL, Kubernetes: procMount: Unmasked and hostUsers: false)"
-                + HostKind.container.alternative
+                + HostKind.container.besideModeSuggestion
     }
 
     /// The advice to show when /dev/net/tun is missing.

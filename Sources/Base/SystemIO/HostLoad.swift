@@ -4,7 +4,7 @@ import Glibc
 
 package enum HostLoad {
     /// A note about the overload, to include in timeout errors; nil unless this host is overloaded.
-    package static var remark: String? {
+    package static var overloadNote: String? {
         remark(
             loadAverage: FileBytes.text("/proc/loadavg") ?? "",
             processors: sysconf(Int32(_SC_NPROCESSORS_ONLN)))
@@ -22,7 +22,7 @@ package enum HostLoad {
     }
 
     /// Returns an error's advice, prefixed with a note about the overload if this host is overloaded.
-    package static func explaining(_ advice: String) -> String {
-        remark.map { "\($0), which may be the cause; otherwise \(advice)" } ?? advice
+    package static func prefixingOverloadNote(_ advice: String) -> String {
+        overloadNote.map { "\($0), which may be the cause; otherwise \(advice)" } ?? advice
     }
 }

@@ -28,19 +28,21 @@ package struct ProcessUsage: Hashable {
 
     private mutating func add(_ process: pid_t, depth: Int, isExact: Bool) {
         ticks += ProcessUsage.ticks(ofStatus: FileBytes.read("/proc/\(process)/stat", limit: 4096) ?? [])
-        memory += (isExact ? ProcessUsage.share(of: process) : nil) ?? ProcessUsage.resident(of: process)
+        memory +=
+            (isExact ? ProcessUsage.proportionalMemory(of: process) : nil)
+            ?? ProcessUsage.residentMemory(of: process)
         // Limit the depth, because process ids may be reused during the walk and could form a cycle.
         guard depth < 64 else { return }
         for child in ProcessUsage.children(of: process) { add(child, depth: depth + 1, isExact: isExact) }
     }
 
-    private static func resident(of process: pid_t) -> UInt64 {
+    private static func residentMemory(of process: pid_t) -> UInt64 {
         let pages = text("/proc/\(process)/statm").split(separator: " ").compactMap { UInt64($0) }
         return pages.count > 2 ? (pages[1] - min(pages[1], pages[2])) * UInt64(getpagesize()) : 0
     }
 
     /// Returns the process's proportional share (PSS) of anonymous and shared memory in bytes, or nil if this user can't read it.
-    private static func share(of process: pid_t) -> UInt64? {
+    private static func proportionalMemory(of process: pid_t) -> UInt64? {
         let lines = text("/proc/\(process)/smaps_rollup").split(separator: "\n")
             .filter { $0.hasPrefix("Pss_Anon:") || $0.hasPrefix("Pss_Shmem:") }
         let amounts = lines.compactMap { UInt64($0.filter(\.isNumber)) }
@@ -56,7 +58,7 @@ package struct ProcessUsage: Hashable {
     }
 
     /// Returns the number of a process's children that have exited and not been reaped yet.
-    package static func zombies(below process: pid_t) -> Int {
+    package static func zombieCount(below process: pid_t) -> Int {
         children(of: process).count { child in
             text("/proc/\(child)/stat").split(separator: ")").last?.hasPrefix(" Z") == true
         }

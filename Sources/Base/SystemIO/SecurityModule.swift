@@ -46,11 +46,11 @@ package enum SecurityModule {
     /// Whether the AppArmor profile for programs from images can be entered; nil if AppArmor isn't active.
     package static var hasImageProfile: Bool? {
         guard label() != nil else { return nil }
-        return FileBytes.set(attribute, to: "permprofile \(imageProfile)")
+        return FileBytes.writeKernelSetting(attribute, to: "permprofile \(imageProfile)")
     }
 
     /// Returns a hint about the security module that may have caused a permission error, or nil if none confines the process.
-    package static func suspect(confining process: pid_t? = nil) -> String? {
+    package static func denialHint(confining process: pid_t? = nil) -> String? {
         let log = "denials are in the kernel's log (journalctl -k)"
         if let label = label(of: process) {
             return label.canDeny ? "the AppArmor profile \(label.profile) applies, and its \(log)" : nil
@@ -62,6 +62,6 @@ package enum SecurityModule {
     private static let attribute: String = "/proc/self/attr/apparmor/current"
 
     private static func change(to profile: String) -> Bool {
-        FileBytes.set(attribute, to: "changeprofile \(profile)")
+        FileBytes.writeKernelSetting(attribute, to: "changeprofile \(profile)")
     }
 }

@@ -22,7 +22,7 @@ package func removeTree(_ path: String) throws(FileError) -> Bool {
     if directory < 0, errno == ENOENT { return true }
     guard directory >= 0 else { throw FileError(top, call: "unlink", code == EISDIR ? errno : code) }
     var removal = TreeRemoval(top: top, current: directory)
-    try removal.empty()
+    try removal.removeContents()
     guard rmdir(top) == 0 || errno == ENOENT else { throw FileError(top, call: "rmdir") }
     return true
 }
@@ -44,14 +44,14 @@ private struct TreeRemoval {
     var levels: [Level] = []
     var firstFailure: FileError?
 
-    mutating func empty() throws(FileError) {
+    mutating func removeContents() throws(FileError) {
         defer { close(current) }
         var remaining: ArraySlice<[CChar]> = names()
         while true {
             if let name = remaining.popFirst() {
                 if removeOrEnter(name, remaining: remaining) { remaining = names() }
             } else if let level = levels.popLast() {
-                try leave(to: level)
+                try ascend(to: level)
                 remaining = level.remaining
             } else {
                 break
@@ -76,7 +76,7 @@ private struct TreeRemoval {
         return true
     }
 
-    private mutating func leave(to level: Level) throws(FileError) {
+    private mutating func ascend(to level: Level) throws(FileError) {
         var status = stat()
         guard move(to: ".."), fstat(current, &status) == 0 else { throw FileError(top, call: "open") }
         guard status.st_dev == level.status.st_dev, status.st_ino == level.status.st_ino else {

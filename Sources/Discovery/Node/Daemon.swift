@@ -40,7 +40,7 @@ enum Daemon {
         let sockets = NodeSockets(
             topics: try directory.listen(at: paths.topicsSocket),
             issuer: try directory.listen(at: paths.issuerSocket))
-        var notice = DirectoryNotice(signal: SIGIO)
+        var notice = DirectoryChangeNotifier(signal: SIGIO)
         notice.watch(paths.nodeDirectory, for: [.deleted, .repeatedly])
         try Directory.makePrivate(paths.state)
         let issuerLog = try LogPipe()

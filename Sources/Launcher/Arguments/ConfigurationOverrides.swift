@@ -32,8 +32,8 @@ package struct ConfigurationOverrides: Equatable, Sendable {
         default:
             var flags = LaunchFlags()
             // Values with workload names are validated later, because they may include the trust domain, which isn't known yet.
-            if !key.namesWorkloads {
-                try flags.read(text, of: key, ConfigurationNames(namespace: "default", trustDomain: nil))
+            if !key.containsWorkloadNames {
+                try flags.read(text, of: key, NameResolutionContext(namespace: "default", trustDomain: nil))
             }
             texts.append(Text(key: key.name, text: text))
         }
@@ -42,7 +42,7 @@ package struct ConfigurationOverrides: Equatable, Sendable {
     /// Whether any workload name in the flags includes a trust domain.
     var spellsDomain: Bool {
         texts.contains { text in
-            ConfigurationKey.named(text.key)?.namesWorkloads == true
+            ConfigurationKey.named(text.key)?.containsWorkloadNames == true
                 && text.text.utf8.count { $0 == UInt8(ascii: "/") } > 1
         }
     }
@@ -62,10 +62,11 @@ package struct ConfigurationOverrides: Equatable, Sendable {
         let programs = command.isEmpty ? file?.programs ?? [] : []
         let command = command.isEmpty ? file?.command ?? [] : command
         // An image supplies a default command, and an unnamed workload is named after its image.
-        let leader = file?.leader
+        let leader = file?.primaryProgram
         let image = texts.last { $0.key == "image" }?.text ?? leader?.image.name ?? file?.image.name ?? ""
         let program =
-            (try? ImageName(parsing: image))?.lastPart ?? command.first ?? programs.first?.command.first ?? ""
+            (try? ImageName(parsing: image))?.lastPathComponent ?? command.first ?? programs.first?.command
+            .first ?? ""
         let made: WorkloadConfiguration
         do throws(ConfigurationError) {
             let name = try workloadName(over: file, program: program, suffix: suffix)
@@ -77,11 +78,11 @@ package struct ConfigurationOverrides: Equatable, Sendable {
             if programs.isEmpty { configuration.ends = "all" }
             // If a command-line command replaces the config file's programs, it runs in the first program's image.
             if programs.isEmpty, let file, let leader {
-                configuration.image = file.alone(leader).image
+                configuration.image = file.withOnlyProgram(leader).image
                 configuration.user = leader.user
             }
             try flags(in: name.workload.namespace, command: command, trustDomain: trustDomain)
-                .extend(&configuration)
+                .apply(&configuration)
             (configuration.isBeside, configuration.metricsPort) = (isBeside, metricsPort)
             if isBeside {
                 BesideMode.addCallAddresses(to: &configuration)
@@ -157,7 +158,8 @@ package struct ConfigurationOverrides: Equatable, Sendable {
         flags.givesCommand = !command.isEmpty
         for text in texts {
             guard let key = ConfigurationKey.named(text.key) else { continue }
-            try flags.read(text.text, of: key, ConfigurationNames(namespace: space, trustDomain: trustDomain))
+            try flags.read(
+                text.text, of: key, NameResolutionContext(namespace: space, trustDomain: trustDomain))
         }
         return flags
     }

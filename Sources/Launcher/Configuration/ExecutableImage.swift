@@ -47,7 +47,7 @@ struct ExecutableImage {
         guard let file else { return ExecutableImage(path: path, file: nil, interpreter: nil) }
         let head = file.head
         var interpreter: String?
-        if let named = ScriptInterpreter.named(in: head) {
+        if let named = ScriptInterpreter.parseShebang(in: head) {
             interpreter = named.path
         } else if !head.starts(with: [0x7F] + Array("ELF".utf8)), !head.contains(0) {
             // A text file without a `#!` line is run by the shell, as with execvp(3).

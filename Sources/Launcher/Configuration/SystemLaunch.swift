@@ -90,7 +90,7 @@ enum IssuerConnection {
         guard let answer else {
             throw LaunchFailure(
                 "the issuer at \(paths.issuerSocket) is not responding",
-                fix: HostLoad.explaining("see the node's log"))
+                fix: HostLoad.prefixingOverloadNote("see the node's log"))
         }
         guard answer != IssuerGrant.taken else { return }
         let reason =

@@ -17,7 +17,7 @@ package struct WorkloadEnvironment: Equatable, Sendable {
         unset("JOURNAL_STREAM")
         // The runner has set these variables for mesh-launch alone.
         unset(MeshPaths.instanceNumberName)
-        unset(InstanceStatement.variableName)
+        unset(InstanceAddressInfo.variableName)
         unset(LeaseFile.variableName)
         unset(ExitNotice.variableName)
         unset([Mount].variableName)

@@ -17,7 +17,7 @@ struct DevicePlan {
         var names: [String] = []
         for device in settings.devices {
             guard case .path(let path, let target, let permissions) = device else {
-                names.append(device.onHost)
+                names.append(device.hostDeviceName)
                 continue
             }
             try add(node: .init(path, at: target))

@@ -94,7 +94,8 @@ struct ImagePreparation {
         if let found = held(name, ordered: ordered) ?? (isDry ? held(name) : nil) { return found }
         guard !isDry else {
             throw LaunchFailure(
-                "the image \(name.familiar) is not on this host", fix: "run mesh image pull \(name.familiar)")
+                "the image \(name.shortName) is not on this host",
+                fix: "run mesh image pull \(name.shortName)")
         }
         // Retry before falling back to a different local image with the same name, because other hosts may be slow to respond.
         let hasOther: Bool = Directories.exists(paths.imageFile(name))
@@ -105,15 +106,15 @@ struct ImagePreparation {
             break
         }
         guard let ordered, let other = held(name) else {
-            throw LaunchFailure("cannot pull the image \(name.familiar)", fix: "see the error above")
+            throw LaunchFailure("cannot pull the image \(name.shortName)", fix: "see the error above")
         }
         guard Directories.environment(MeshPaths.exactImageName) == nil else {
             throw LaunchFailure(
-                "no host provides \(name.familiar) (\(ordered)), and the local image with that name differs",
+                "no host provides \(name.shortName) (\(ordered)), and the local image with that name differs",
                 fix: "bring back a host that has the image, or run mesh apply here to use the local image")
         }
         StandardStreams.printError(
-            "no host provides \(name.familiar) (\(ordered)); using the local image with that name instead")
+            "no host provides \(name.shortName) (\(ordered)); using the local image with that name instead")
         return other
     }
 
@@ -142,7 +143,7 @@ struct ImagePreparation {
             }
         }
         var output: [UInt8] = []
-        let words = [try programs.own("mesh"), "image", "pull", name.familiar]
+        let words = [try programs.own("mesh"), "image", "pull", name.shortName]
         return WaitStatus(raw: try Spawn.run(words, output: &output))
     }
 
@@ -302,11 +303,13 @@ struct ImagePreparation {
     }
 
     private func bind(_ mount: Mount) throws(LaunchFailure) -> MountedVolume.Source {
-        if let outer = mount.confinement { return .host(try path(of: mount, below: outer, called: outer)) }
+        if let outer = mount.confiningDirectory {
+            return .host(try path(of: mount, below: outer, called: outer))
+        }
         let directory = paths.volumeDirectory(mount.volume, of: configuration.workload.namespace)
         guard Directories.exists(directory) else {
             throw LaunchFailure(
-                "the data of \(mount.wording) is missing from \(directory)", fix: "see mesh volume list")
+                "the data of \(mount.displayName) is missing from \(directory)", fix: "see mesh volume list")
         }
         let path: String = try path(of: mount, below: directory, called: "the volume \(mount.volume)")
         return Directories.isLink(directory) ? .host(path) : .kept(path)
@@ -322,7 +325,7 @@ struct ImagePreparation {
             path = try hostPath("\(path)/\(part)")
             guard path.isWithin(path: root) else {
                 throw LaunchFailure(
-                    "\(mount.wording) is a symlink that points outside \(name)",
+                    "\(mount.displayName) is a symlink that points outside \(name)",
                     fix: "mount the link's target instead")
             }
         }
@@ -358,7 +361,7 @@ extension WorkloadConfiguration {
         let kinds = images.flatMap(\.volumes).compactMap(\.scratch)
         guard !kinds.isEmpty else { return nil }
         if kinds.contains(.ofLaunch) { return instance.bytes.hex }
-        let settings = ([self] + programs.map(alone)).map { own in
+        let settings = ([self] + programs.map(withOnlyProgram)).map { own in
             CBOR.array([own.image.item] + own.command.map { .text($0) })
         }
         return "\(CBOR.array(settings).shortHash)"

@@ -17,7 +17,7 @@ enum InstanceHostName {
         let mark =
             configuration.callsOwnInstances
             ? "run"
-            : InstanceStatement.ordered?.tag.label ?? Directories.environment(MeshPaths.instanceHostName)
+            : InstanceAddressInfo.ordered?.tag.label ?? Directories.environment(MeshPaths.instanceHostName)
                 ?? (number == 0 ? nil : "\(UInt64(number) + 1)")
         guard let mark = mark?.prefix(bytesMaximum / 2) else { return name }
         let stem = name.prefix(bytesMaximum - mark.count - 2)

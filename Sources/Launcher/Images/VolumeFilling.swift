@@ -38,7 +38,7 @@ enum VolumeFilling {
         }
         // Don't replace an existing volume, because another workload may have mounted it even though it is still empty.
         guard mesh_rename_new(draft, directory) < 0 else {
-            Durable.syncName(directory)
+            Durable.syncDirectoryEntry(directory)
             return
         }
         let code = errno
@@ -84,7 +84,7 @@ enum VolumeFilling {
         where mesh_rename_new("\(draft)/\(name)", "\(directory)/\(name)") < 0 && errno != EEXIST {
             throw LaunchFailure("\(what): \(errorText(errno))", fix: "free disk space")
         }
-        Durable.syncName(directory + "/.")
+        Durable.syncDirectoryEntry(directory + "/.")
     }
 
     // MARK: New volumes
@@ -142,7 +142,7 @@ enum VolumeFilling {
                 "cannot populate a volume from the image: cp failed with \(status.text)",
                 fix: "check the free disk space in the state directory")
         }
-        guard FileBytes.names(in: directory).isEmpty || Durable.syncDisk(of: directory) else {
+        guard FileBytes.names(in: directory).isEmpty || Durable.syncFileSystem(of: directory) else {
             defer { _ = try? removeTree(directory) }
             throw LaunchFailure(
                 "cannot populate a volume: \(errorText(errno))", fix: "check the disk of \(directory)")

@@ -86,7 +86,7 @@ final class LimitedGroup {
         case .memory:
             try LimitedGroup.set(directory + "/memory.max", to: "\(limits.memory)")
             // Allow as much swap as memory, as Docker does. Errors are ignored, because the kernel may not support swap limits.
-            _ = FileBytes.set(directory + "/memory.swap.max", to: "\(limits.memory)")
+            _ = FileBytes.writeKernelSetting(directory + "/memory.swap.max", to: "\(limits.memory)")
             counter = directory + "/memory.events"
         case .processors:
             try LimitedGroup.set(directory + "/cpu.max", to: "\(limits.processors * 100) 100000")
@@ -98,7 +98,8 @@ final class LimitedGroup {
         switch controller {
         case .memory:
             try LimitedGroup.set(directory + "/memory.limit_in_bytes", to: "\(limits.memory)")
-            _ = FileBytes.set(directory + "/memory.memsw.limit_in_bytes", to: "\(limits.memory * 2)")
+            _ = FileBytes.writeKernelSetting(
+                directory + "/memory.memsw.limit_in_bytes", to: "\(limits.memory * 2)")
             counter = directory + "/memory.oom_control"
         case .processors:
             try LimitedGroup.set(directory + "/cpu.cfs_period_us", to: "100000")
@@ -113,7 +114,7 @@ final class LimitedGroup {
     }
 
     private static func set(_ file: String, to value: String) throws(LaunchFailure) {
-        guard !FileBytes.set(file, to: value) else { return }
+        guard !FileBytes.writeKernelSetting(file, to: value) else { return }
         let code = errno
         throw LaunchFailure("cannot write \(value) to \(file): \(errorText(code))", fix: "")
     }
@@ -146,7 +147,7 @@ final class LimitedGroup {
         let line = (FileBytes.text(counter) ?? "").split(separator: "\n").first { $0.hasPrefix("oom_kill ") }
         guard let count = line.flatMap({ UInt64($0.dropFirst(9)) }), count > counted else { return nil }
         counted = count
-        return limits.exceededMemory
+        return limits.memoryLimitMessage
     }
 
     /// Removes the cgroups. Call this after all of the workload's processes have exited.

@@ -14,7 +14,7 @@ import SystemIO
 
 final class HostFollower {
     private struct Watch {
-        var notice: DirectoryNotice
+        var notice: DirectoryChangeNotifier
         var pause: MonotonicTime.Duration
         var quietUntil = MonotonicTime(nanoseconds: 0)
         var isDue: Bool = true
@@ -29,8 +29,9 @@ final class HostFollower {
     private let outer: Int32
     private var masks: MaskPlan
     private var names: NameFileWriter?
-    private var prompt = Watch(notice: DirectoryNotice(signal: SIGIO), pause: .milliseconds(1))
-    private var lazy = Watch(notice: DirectoryNotice(signal: SIGURG), pause: HostFollower.lazyPause.shortest)
+    private var prompt = Watch(notice: DirectoryChangeNotifier(signal: SIGIO), pause: .milliseconds(1))
+    private var lazy = Watch(
+        notice: DirectoryChangeNotifier(signal: SIGURG), pause: HostFollower.lazyPause.shortest)
     private var lastFailure: LaunchFailure?
 
     private static let lazyPause: (shortest: MonotonicTime.Duration, longest: MonotonicTime.Duration) = (

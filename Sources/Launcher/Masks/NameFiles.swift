@@ -46,14 +46,14 @@ package enum NameFiles {
     ///   - callsOwnInstances: whether the sidecar resolves the workload's own name, which is then omitted.
     package static func hosts(
         _ workload: WorkloadName, own: UInt32, host: String, file: [UInt8], hasState: Bool,
-        known: [KnownName] = [], callsOwnInstances: Bool = false
+        known: [NameAlias] = [], callsOwnInstances: Bool = false
     ) -> String {
         let address = "\(IPAddress(v4: own))"
         var written = ["127.0.0.1 localhost", "::1 localhost ip6-localhost ip6-loopback"]
         if !callsOwnInstances {
             written.append("\(address) \(workload.name).mesh \(workload.name).\(workload.namespace).mesh")
         }
-        if hasState { written.append("\(MeshRange(containing: own).state.address) state.mesh") }
+        if hasState { written.append("\(MeshRange(containing: own).stateEndpoint.address) state.mesh") }
         for name in known {
             if case .address(let address) = name.target { written.append("\(address) \(name.name)") }
         }

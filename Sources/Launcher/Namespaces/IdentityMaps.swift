@@ -25,14 +25,14 @@ extension IdentityPlan {
     }
 
     private static func set(_ path: String, to value: String) throws(LaunchFailure) {
-        guard FileBytes.set(path, to: value) else {
+        guard FileBytes.writeKernelSetting(path, to: value) else {
             let code = errno
             throw LaunchFailure(
                 "cannot write \"\(value.split(separator: "\n").joined(separator: ", "))\" to \(path): "
                     + denialText(code),
                 fix: HostKind.current == .container
                     ? "run the container as a user other than root, or give it the capabilities SETUID, SETGID and SETFCAP"
-                        + HostKind.container.alternative
+                        + HostKind.container.besideModeSuggestion
                     : code == EPERM || code == EACCES
                         ? "if AppArmor restricts user namespaces (as on Ubuntu 24.04), run as root: "
                             + "sysctl -w kernel.apparmor_restrict_unprivileged_userns=0; see `mesh check`"

@@ -43,12 +43,14 @@ final class KernelNetworkMaker: NetworkMaker {
     }
 
     func set(_ setting: NetworkPlan.Setting) throws(LaunchFailure) -> Bool {
-        guard !FileBytes.set("/proc/sys/" + setting.path, to: setting.value) else { return true }
+        guard !FileBytes.writeKernelSetting("/proc/sys/" + setting.path, to: setting.value) else {
+            return true
+        }
         if setting.isOptional { return false }
         let code: Int32 = errno
         throw LaunchFailure(
             "cannot set \(setting.path) to \(setting.value): \(errorText(code))",
-            fix: code == EROFS ? "mount /proc/sys read-write; " + HostKind.current.adviceForProcesses : "")
+            fix: code == EROFS ? "mount /proc/sys read-write; " + HostKind.current.adviceForProcMount : "")
     }
 
     func makeVeth() throws(LaunchFailure) {

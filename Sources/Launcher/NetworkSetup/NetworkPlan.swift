@@ -79,7 +79,7 @@ package struct NetworkPlan: Equatable, Sendable {
     /// (256 KiB) fits.
     static let vethPacketBytes: UInt32 = 264 << 10
     package static let tapMTU = UInt32(StackNetwork.transmissionUnit)
-    package static let workloadDevice = WorkloadDevice.name
+    package static let workloadDevice = WorkloadInterface.name
     package static let meshDevice = "m0"
     package static func tapDevice(besideVeth: Bool) -> String { besideVeth ? "tap0" : workloadDevice }
     package static let meshGateway = IPAddress(v4: 0xA9FE_4D01)
@@ -119,7 +119,9 @@ package struct NetworkPlan: Equatable, Sendable {
         // Add the local routes last, because their source address must already exist. Without a source, a program's datagrams to
         // a peer's address in the local half of the range would come from that same address, instead of the one that the peer
         // sent to.
-        var locals = [AddressPrefix(IPAddress(v4: VirtualAddresses.localHalf(of: own.ranges.own.first)), 16)]
+        var locals = [
+            AddressPrefix(IPAddress(v4: VirtualAddresses.loopbackSourceAddress(of: own.ranges.own.first)), 16)
+        ]
         if own.ranges.own != .original {
             locals.append(AddressPrefix(IPAddress(v4: SubstituteAddresses.base), 24))
         }

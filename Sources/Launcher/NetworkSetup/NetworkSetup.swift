@@ -80,7 +80,7 @@ enum NetworkSetup {
                 error.description,
                 fix: "datapath slirp needs /dev/net/tun: "
                     + ([.lxc, .container].contains(HostKind.current)
-                        ? HostKind.current.adviceForTUN + HostKind.current.alternative
+                        ? HostKind.current.adviceForTUN + HostKind.current.besideModeSuggestion
                         : "modprobe tun; chmod 666 /dev/net/tun"))
         }
     }

@@ -21,13 +21,13 @@ package struct OwnAddress: Equatable, Sendable {
 
     /// Derives the addresses from the workload's name and `domain`, the trust domain of its certificates.
     package init(_ workload: WorkloadName, instance: InstanceTag? = nil, domain: TrustDomainID) {
-        v4 = VirtualAddresses.preferred(workload, instance: instance, domain: domain)
+        v4 = VirtualAddresses.preferredAddress(workload, instance: instance, domain: domain)
         v6 = VirtualAddresses.v6(of: v4, domain: domain)
     }
 
     /// Returns the workload's equivalent addresses in `ranges`.
     package func moved(to ranges: LaunchRanges) -> OwnAddress {
-        var moved = OwnAddress(v4: v4 == 0 ? 0 : ranges.own.twin(of: v4), v6: v6)
+        var moved = OwnAddress(v4: v4 == 0 ? 0 : ranges.own.counterpart(of: v4), v6: v6)
         moved.ranges = ranges
         return moved
     }
@@ -52,7 +52,7 @@ package struct OwnAddress: Equatable, Sendable {
             if let bytes = FileBytes.read(file) {
                 do throws(CertificateError) {
                     let bundle = try TrustBundle(canonical: bytes)
-                    return OwnAddress(workload, instance: InstanceStatement.ordered?.tag, domain: bundle.id)
+                    return OwnAddress(workload, instance: InstanceAddressInfo.ordered?.tag, domain: bundle.id)
                 } catch {
                     throw LaunchFailure(
                         "invalid trust bundle \(file): \(error)", fix: "restore it from a backup")
@@ -77,7 +77,7 @@ package struct OwnAddress: Equatable, Sendable {
         } while elapsed < timeout
         throw LaunchFailure(
             "timed out after \(elapsed / 1_000) s waiting for the node to create a trust domain",
-            fix: HostLoad.explaining("read \(paths.state)/node.log"))
+            fix: HostLoad.prefixingOverloadNote("read \(paths.state)/node.log"))
     }
 
     /// Returns whether the issuer is serving connections. If so, it has already tried to create the domain, and waiting longer
@@ -91,13 +91,13 @@ package struct OwnAddress: Equatable, Sendable {
 
     private static func mayWait(after milliseconds: Int, _ paths: MeshPaths) -> Bool {
         milliseconds < runningNodeMillisecondsMaximum
-            && (NodeStart.answering(paths.topicsSocket) != nil || HostLoad.remark != nil)
+            && (NodeStart.answering(paths.topicsSocket) != nil || HostLoad.overloadNote != nil)
     }
 }
 
-extension InstanceStatement {
+extension InstanceAddressInfo {
     /// The statement that the runner passed in the environment, or nil unless it gives this instance its own address.
-    static var ordered: InstanceStatement? {
-        Directories.environment(variableName).flatMap { InstanceStatement(parsing: $0.utf8) }
+    static var ordered: InstanceAddressInfo? {
+        Directories.environment(variableName).flatMap { InstanceAddressInfo(parsing: $0.utf8) }
     }
 }

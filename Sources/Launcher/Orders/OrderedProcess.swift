@@ -63,7 +63,7 @@ struct ExecutionContext {
 }
 
 struct OrderedProcess {
-    let order: ProgramOrder
+    let order: ProgramExecRequest
     let context: ExecutionContext
     let streams: [Int32]
     let connection: Int32

@@ -4,7 +4,7 @@
 //
 //   launcher ─ passes an authorized connection ─► init ─ fork ─► the program, in the workload's namespaces
 //
-//   The client then talks directly to init: it sends one request (`ProgramOrder`) and any signals, and receives the exit status.
+//   The client then talks directly to init: it sends one request (`ProgramExecRequest`) and any signals, and receives the exit status.
 //   The program's output bypasses both, using the streams sent with the request. Closing the connection while the program runs
 //   acts like a terminal hangup: its process group gets SIGHUP.
 
@@ -58,7 +58,7 @@ struct OrderedPrograms {
             case .end: leave(index)
             case .packet(let packet):
                 defer { for descriptor in packet.descriptors { close(descriptor) } }
-                switch try? ProgramRequest(canonical: packet.bytes) {
+                switch try? ProgramControlMessage(canonical: packet.bytes) {
                 case .begin? where clients[index].process == 0 && packet.descriptors.count == 4:
                     begin(index, packet.descriptors)
                 case .signal(let number, let toGroup)?: signal(clients[index], number, toGroup: toGroup)
@@ -133,7 +133,7 @@ struct OrderedPrograms {
         return child
     }
 
-    private func context(of order: ProgramOrder) throws(LaunchFailure) -> ExecutionContext {
+    private func context(of order: ProgramExecRequest) throws(LaunchFailure) -> ExecutionContext {
         // A configured program without its own image uses the workload's default context, because it outlives restarts of the
         // main program.
         guard let program = order.program ?? (order.run == nil ? leader : nil) else { return context }
@@ -144,7 +144,7 @@ struct OrderedPrograms {
             fix: names.isEmpty ? "omit the name: there is only one program" : "use one of: \(names)")
     }
 
-    private static func order(in file: Int32) throws(LaunchFailure) -> ProgramOrder {
+    private static func order(in file: Int32) throws(LaunchFailure) -> ProgramExecRequest {
         var status = stat()
         guard fstat(file, &status) == 0, status.st_size <= Limits.programOrderBytesMaximum else {
             throw LaunchFailure("the command is too long", fix: "pass the data in a file")
@@ -153,7 +153,7 @@ struct OrderedPrograms {
         let bytes = [UInt8](unsafeUninitializedCapacity: size) { buffer, count in
             count = max(0, pread(file, buffer.baseAddress, size, 0))
         }
-        guard let order = try? ProgramOrder(canonical: bytes) else {
+        guard let order = try? ProgramExecRequest(canonical: bytes) else {
             throw LaunchFailure(
                 "the request is from another version of mesh",
                 fix: "restart the workload, or use the version that started it"

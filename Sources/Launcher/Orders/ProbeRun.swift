@@ -54,7 +54,7 @@ struct ProbeRun {
             let bytes = withUnsafeBytes(of: listener.address) { Array($0.prefix(Int(listener.address_size))) }
             guard listener.port == probe.port, let address = IPAddress(bytes) else { return false }
             return ListeningScope(address, isIPv6Only: listener.is_ipv6_only != 0)
-                .isReached(own: IPAddress(v4: own), twin: IPAddress(high: 0, low: 1))
+                .isReachable(own: IPAddress(v4: own), twin: IPAddress(high: 0, low: 1))
         }
     }
 

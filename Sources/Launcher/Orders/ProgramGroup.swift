@@ -5,7 +5,7 @@
 //   launcher ── a connection for each run of a program ──► init ── fork ──► the program
 //       ◄───────────────────── exit status ─────────────────┘
 //
-//   The workload's first process is a placeholder that only keeps the namespaces alive. A `ProgramSet` decides which programs
+//   The workload's first process is a placeholder that only keeps the namespaces alive. A `ProgramSupervisor` decides which programs
 //   start, and when the workload exits.
 
 import CLinuxShims
@@ -25,7 +25,7 @@ struct ProgramGroup {
         var stopSignal = SIGTERM
     }
 
-    private var programs: ProgramSet
+    private var programs: ProgramSupervisor
     private var members: [Member] = []
     @Boxed private var plan: LaunchPlan
     private let channel: Int32
@@ -35,7 +35,7 @@ struct ProgramGroup {
     /// Creates the group and opens each program's log. `channel` is the socket to init.
     init(_ plan: LaunchPlan, channel: Int32) {
         let wanted = plan.configuration.programs
-        programs = ProgramSet(wanted, ends: plan.configuration.ends, at: MonotonicTime.current())
+        programs = ProgramSupervisor(wanted, ends: plan.configuration.ends, at: MonotonicTime.current())
         self.channel = channel
         self.plan = plan
         standingsFile = plan.instanceDirectory + "/" + MeshPaths.programsName
@@ -57,7 +57,7 @@ struct ProgramGroup {
     var descriptors: [Int32] { members.flatMap { [$0.connection] + ($0.log?.readers ?? []) } }
 
     /// The next deadline, in nanoseconds.
-    var next: UInt64? { programs.next?.nanoseconds }
+    var next: UInt64? { programs.nextDeadline?.nanoseconds }
 
     /// The workload's wait status, once it has ended.
     var outcome: Int32? { programs.outcome }
@@ -71,11 +71,11 @@ struct ProgramGroup {
         }
     }
 
-    /// Starts and signals programs as `ProgramSet` directs, until nothing more is due.
+    /// Starts and signals programs as `ProgramSupervisor` directs, until nothing more is due.
     mutating func act() {
         // Repeat, because starting one program may unblock another.
         while true {
-            let orders = programs.orders(at: MonotonicTime.current())
+            let orders = programs.dueActions(at: MonotonicTime.current())
             for order in orders {
                 switch order {
                 case .start(let index): start(index)
@@ -91,13 +91,13 @@ struct ProgramGroup {
     /// - Parameter isLast: if true, no more programs are started afterwards.
     mutating func pass(_ number: Int32, isLast: Bool) {
         signal(number)
-        if isLast { programs.end() }
+        if isLast { programs.beginStopping() }
     }
 
     private func signal(_ number: Int32) {
         for member in members where member.connection >= 0 {
             let meant = number == SIGTERM ? member.stopSignal : number
-            Packet.send(ProgramRequest.signal(meant, toGroup: false).encoded(), to: member.connection)
+            Packet.send(ProgramControlMessage.signal(meant, toGroup: false).encoded(), to: member.connection)
         }
     }
 
@@ -109,7 +109,7 @@ struct ProgramGroup {
                 members[index].input = try OpenInput.descriptor(for: programs.entries[index].program.name)
             }
             members[index].connection = try order(index)
-            programs.started(index, at: MonotonicTime.current())
+            programs.programStarted(index, at: MonotonicTime.current())
             noteStandings()
         } catch { ended(index, ExitCode.ownFailure << 8, "failed to start: \(error)") }
     }
@@ -117,7 +117,7 @@ struct ProgramGroup {
     /// Asks init to start the program at `index`, and returns the connection on which init reports its exit.
     private func order(_ index: Int) throws(LaunchFailure) -> Int32 {
         let program = programs.entries[index].program
-        var order = ProgramOrder(words: program.command.map { Array($0.utf8) })
+        var order = ProgramExecRequest(words: program.command.map { Array($0.utf8) })
         if program.hasImage {
             // The program's `ExecutionContext` supplies the rest.
             let part = plan.parts.first { $0.name == program.name }
@@ -138,7 +138,7 @@ struct ProgramGroup {
         let streams = [members[index].input ?? null] + (members[index].log?.writers ?? [1, 2])
         guard null >= 0, file >= 0, write(file, bytes, bytes.count) == bytes.count,
             Packet.send(InitOrder.serve.encoded(), descriptors: [inits], to: channel),
-            Packet.send(ProgramRequest.begin.encoded(), descriptors: [file] + streams, to: own)
+            Packet.send(ProgramControlMessage.begin.encoded(), descriptors: [file] + streams, to: own)
         else {
             let code = errno
             close(own)
@@ -162,7 +162,7 @@ struct ProgramGroup {
         if members[index].connection >= 0 { close(members[index].connection) }
         members[index].connection = -1
         let now = MonotonicTime.current()
-        programs.ended(index, status, at: now)
+        programs.programExited(index, status, at: now)
         var text = text + (plan.limited?.newKillReason().map { ": it \($0)" } ?? "")
         if case .idle(let due?) = programs.entries[index].phase {
             text += "; restarting in \(Double((due - now).milliseconds) / 1000) s"
@@ -178,7 +178,7 @@ struct ProgramGroup {
     /// Saves the programs' statuses for `mesh ps`.
     private func noteStandings() {
         let wall = WallTime.current()
-        let standings = programs.standings(
+        let standings = programs.statuses(
             at: MonotonicTime.current(), wall: UInt64(max(0, wall.milliseconds)))
         // Errors are ignored: if the disk is full, the previous statuses remain.
         try? FileBytes.replace(standingsFile, with: ProgramStatus.encoded(standings), isDurable: false)

@@ -73,7 +73,7 @@ struct OutputFiles {
         if file < 0 { reopen() }
         if let lost {
             let why = "lost \(lost.count) bytes: \(errorText(lost.code))\n"
-            guard write(Array((OutputLine.head(time, .mesh, isWhole: true) + why.utf8))[...]) else {
+            guard write(Array((OutputLine.entryPrefix(time, .mesh, isWhole: true) + why.utf8))[...]) else {
                 return lose(count)
             }
             self.lost = nil

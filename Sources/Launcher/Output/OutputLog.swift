@@ -72,8 +72,8 @@ struct OutputLog {
 
     private mutating func keep(_ bytes: UnsafeRawBufferPointer, of stream: OutputLine.Stream) {
         let time = WallTime.current()
-        let whole = OutputLine.head(time, stream, isWhole: true)
-        let part = OutputLine.head(time, stream, isWhole: false)
+        let whole = OutputLine.entryPrefix(time, stream, isWhole: true)
+        let part = OutputLine.entryPrefix(time, stream, isWhole: false)
         var start = 0
         var held = 0
         while start < bytes.count {
@@ -118,7 +118,7 @@ struct OutputLog {
         drain()
         let time = WallTime.current()
         let line = text.split(separator: "\n").joined(separator: " ")
-        entries = OutputLine.head(time, .mesh, isWhole: true) + Array("\(line)\n".utf8)
+        entries = OutputLine.entryPrefix(time, .mesh, isWhole: true) + Array("\(line)\n".utf8)
         flush(holding: 0, at: time)
     }
 }

@@ -9,7 +9,7 @@ import Workloads
 struct DirectoryRecovery {
     /// The monotonic time at which `check` should be called, in nanoseconds; nil if no check is pending.
     private(set) var next: UInt64?
-    private var notice = DirectoryNotice(signal: SIGIO)
+    private var notice = DirectoryChangeNotifier(signal: SIGIO)
     private var hasFailed: Bool = false
 
     /// The delay before a check, in nanoseconds, which lets a recursive deletion finish.

@@ -30,13 +30,13 @@ struct GatewayPorts {
 
     /// Sends the sidecar the socket for a `publish` entry, binding it first if necessary, or reports why that failed.
     mutating func open(_ line: Publication, for sidecar: SidecarSupervision) {
-        if let known = sockets.first(where: { $0.line.hasSocket(of: line) }) {
+        if let known = sockets.first(where: { $0.line.sharesSocket(of: line) }) {
             return sidecar.send(.port(line, failure: 0), [known.descriptor])
         }
         guard channel < 0 else { return }
         let socket = PublishedSockets.bind(line)
         let port = GatewayPort(line, result: socket >= 0 ? 0 : errno)
-        if !tried.contains(port) { note(tried.filter { !$0.line.hasSocket(of: line) } + [port]) }
+        if !tried.contains(port) { note(tried.filter { !$0.line.sharesSocket(of: line) } + [port]) }
         guard socket >= 0 else { return sidecar.send(.port(line, failure: port.result ?? 0)) }
         sockets.append((line, socket))
         sidecar.send(.port(line, failure: 0), [socket])
@@ -50,9 +50,9 @@ struct GatewayPorts {
     /// - Returns: whether any previous entry was changed or removed.
     mutating func keep(_ lines: [Publication]) -> Bool {
         defer { self.lines = lines }
-        note(tried.filter { lines.contains(where: $0.line.hasSocket) })
+        note(tried.filter { lines.contains(where: $0.line.sharesSocket) })
         sockets.removeAll { socket in
-            guard !lines.contains(where: socket.line.hasSocket) else { return false }
+            guard !lines.contains(where: socket.line.sharesSocket) else { return false }
             close(socket.descriptor)
             return true
         }

@@ -65,7 +65,7 @@ struct GuestRenewal {
         guard now >= next else { return }
         next = now &+ GuestRenewal.interval
         let time: WallTime = .current()
-        var isDue: Bool { failures > 0 || lifetime.map { time >= $0.renewal(at: time) } != false }
+        var isDue: Bool { failures > 0 || lifetime.map { time >= $0.renewalTime(at: time) } != false }
         guard process == nil, stamps != currentStamps || now >= retryAt && isDue else { return }
         process = try? start()
     }

@@ -42,7 +42,7 @@ struct InitLoop {
         self.channel = channel
         orphans = OrphanedProcesses(program: plan.command[0].description)
         ordered = OrderedPrograms(
-            context: context, contexts: contexts, leader: plan.configuration.leader?.name)
+            context: context, contexts: contexts, leader: plan.configuration.primaryProgram?.name)
         guard context.namespace != nil else { return }
         processOne = ProcessOne(workload)
         if plan.isService { daemonizeDeadline = MonotonicTime.current() + .seconds(2) }

@@ -13,7 +13,7 @@ enum InitName {
     /// Replaces the command line inherited from the launcher with `init`, followed by the arguments after `--`.
     static func take() {
         let command = SystemText.arguments.drop { $0 != SystemText("--") }.dropFirst()
-        _ = FileBytes.set("/proc/self/comm", to: name)
+        _ = FileBytes.writeKernelSetting("/proc/self/comm", to: name)
         let room = SystemText.arguments.reduce(0) { $0 + $1.bytes.count + 1 }
         guard let line = mesh_arguments().pointee else { return }
         let words = ([SystemText(name)] + command).flatMap(\.terminated).prefix(room - 1)

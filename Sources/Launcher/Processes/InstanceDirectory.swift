@@ -48,9 +48,10 @@ struct InstanceDirectory {
             try checked(FileBytes.overwrite(path + "/" + MeshPaths.flagsName, with: flags))
         }
         try checked(
-            FileBytes.overwrite(path + "/" + LaunchRanges.fileName, with: plan.ownAddress.ranges.file))
-        if let own = InstanceStatement.ordered {
-            try checked(FileBytes.overwrite(path + "/" + InstanceStatement.fileName, with: own.encoded))
+            FileBytes.overwrite(path + "/" + LaunchRanges.fileName, with: plan.ownAddress.ranges.fileContents)
+        )
+        if let own = InstanceAddressInfo.ordered {
+            try checked(FileBytes.overwrite(path + "/" + InstanceAddressInfo.fileName, with: own.encoded))
         }
         try NameFileWriter(plan).write()
         for memory in plan.sharedMemory {

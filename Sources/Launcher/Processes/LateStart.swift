@@ -39,7 +39,7 @@ struct LateStart {
         let states: [(process: pid_t, state: UInt8)] = processes.filter { $0 > 0 }.compactMap { process in
             ProcessStatus(of: process).map { (process, $0.state) }
         }
-        let load: String? = HostLoad.remark
+        let load: String? = HostLoad.overloadNote
         let observation: String = (states.map(LateStart.describe) + [load].compactMap { $0 }).joined(
             separator: ", and ")
         let isStopped: Bool = states.contains { "Tt".utf8.contains($0.state) }

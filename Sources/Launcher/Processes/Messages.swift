@@ -61,7 +61,7 @@ extension BuilderReport {
             case (3, 3):
                 self = .network(
                     try SidecarNetwork(
-                        datapath: fields.choice(0), hasTAP: fields.bool(1), hasIPv6: fields.bool(2)))
+                        datapath: fields.enumCase(0), hasTAP: fields.bool(1), hasIPv6: fields.bool(2)))
             case (4, 1): self = .initial(processID: try fields.bitPattern(0))
             case (5, 1): self = .failed(try fields.text(0))
             case (6, 0): self = .dials

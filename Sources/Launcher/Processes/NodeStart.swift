@@ -81,7 +81,7 @@ enum NodeStart {
             return errno == EAGAIN ? 0 : nil
         }
         defer { close(socket) }
-        guard let peer = Socket.peer(of: socket), peer.user == geteuid() else { return 0 }
+        guard let peer = Socket.peerCredentials(of: socket), peer.user == geteuid() else { return 0 }
         return peer.process
     }
 

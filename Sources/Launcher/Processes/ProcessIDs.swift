@@ -16,6 +16,6 @@ enum ProcessIDs {
     /// the program's PID file then refers to the launcher, which forwards signals. Does nothing if the kernel lacks support.
     static func begin(launcher: pid_t) {
         let number = launcher > ordinary ? launcher : .random(in: ordinary..<defaultPIDMax)
-        _ = FileBytes.set("/proc/sys/kernel/ns_last_pid", to: "\(number - 1)")
+        _ = FileBytes.writeKernelSetting("/proc/sys/kernel/ns_last_pid", to: "\(number - 1)")
     }
 }

@@ -33,7 +33,7 @@ func errorText(_ code: Int32) -> String { String(cString: strerror(code)) }
 
 /// Returns the message for an errno value. A permission error also names the security module that confines this process, if any.
 func denialText(_ code: Int32) -> String {
-    guard code == EACCES || code == EPERM, let suspect = SecurityModule.suspect() else {
+    guard code == EACCES || code == EPERM, let suspect = SecurityModule.denialHint() else {
         return errorText(code)
     }
     return "\(errorText(code)) (\(suspect))"

@@ -45,13 +45,13 @@ struct TreeUnpacker {
     }
 
     private func nextHeader() throws(TransferFailure) -> TarHeader? {
-        func parsed<Value>(_ body: () throws(TarRefusal) -> Value) throws(TransferFailure) -> Value {
-            do throws(TarRefusal) { return try body() } catch { throw TransferFailure(error.reason) }
+        func parsed<Value>(_ body: () throws(TarFormatError) -> Value) throws(TransferFailure) -> Value {
+            do throws(TarFormatError) { return try body() } catch { throw TransferFailure(error.reason) }
         }
         var overrides = TarHeader.Overrides()
         while true {
             let block: [UInt8] = try read(TarHeader.blockBytes)
-            guard var header = try parsed({ () throws(TarRefusal) in try TarHeader(block) }) else {
+            guard var header = try parsed({ () throws(TarFormatError) in try TarHeader(block) }) else {
                 return nil
             }
             guard header.isExtension else {
@@ -62,7 +62,7 @@ struct TreeUnpacker {
                 throw TransferFailure("a tar header is too long")
             }
             let content: [UInt8] = try read(TarHeader.padded(header.size))
-            try parsed { () throws(TarRefusal) in try overrides.add(header, content.prefix(header.size)) }
+            try parsed { () throws(TarFormatError) in try overrides.add(header, content.prefix(header.size)) }
         }
     }
 

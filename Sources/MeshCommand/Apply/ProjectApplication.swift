@@ -30,13 +30,13 @@ final class ProjectApplication: ProjectSource {
     private var invitation: CommandOutput?
 
     /// The dependencies to start for a one-off `run`, or nil for `up`.
-    private let needs: [Need]?
+    private let needs: [StartDependency]?
 
     private var request: ProjectRequest { project.request }
     private var paths: MeshPaths { request.paths }
     private var isPreview: Bool { request.has(.diff) }
 
-    init(_ project: RequestedProject, meeting needs: [Need]? = nil) {
+    init(_ project: RequestedProject, meeting needs: [StartDependency]? = nil) {
         self.project = project
         self.needs = needs
         applied = project.files
@@ -224,7 +224,7 @@ final class ProjectApplication: ProjectSource {
         }
     }
 
-    func generatedFiles(of volume: String) throws -> [CarriedFile] { try project.generatedFiles(of: volume) }
+    func generatedFiles(of volume: String) throws -> [EmbeddedFile] { try project.generatedFiles(of: volume) }
 
     func location(of path: String) -> String { project.location(of: path) }
 

@@ -135,7 +135,7 @@ enum DirectoryChecks {
             }
             if let issuer = files.issuer {
                 let life = CertificateLifetime(of: issuer)
-                guard !life.isAlarming(at: WallTime(seconds: Int64(now))) else {
+                guard !life.isRenewalOverdue(at: WallTime(seconds: Int64(now))) else {
                     let used = life.percentUsed(at: WallTime(seconds: Int64(now)))
                     return .bad(
                         "trust",

@@ -10,7 +10,8 @@ import Workloads
 enum ForwarderChecks {
     static func findings(_ instances: [Instance], _ paths: MeshPaths) throws(CommandError) -> [Finding] {
         let running: [Instance] = instances.filter { (try? $0.status.get()) != nil }
-        let ordered: [WorkloadConfiguration] = StoredOrders.specs(in: paths).values.compactMap(\.typed)
+        let ordered: [WorkloadConfiguration] = StoredOrders.specs(in: paths).values.compactMap(
+            \.decodedConfiguration)
         let known: [WorkloadConfiguration] = running.compactMap(\.configuration) + ordered
         var problems: Set<String> = []
         for forwarder in known {

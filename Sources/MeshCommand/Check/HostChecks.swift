@@ -27,7 +27,7 @@ enum HostChecks {
     }
 
     private static func load() -> Finding? {
-        HostLoad.remark.map {
+        HostLoad.overloadNote.map {
             .note("load", "\($0), so other hosts and programs may appear unresponsive", fix: "see mesh top")
         }
     }

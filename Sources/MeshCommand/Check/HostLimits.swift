@@ -43,7 +43,8 @@ struct HostLimits {
     /// Notes on requested limits that this host can't enforce.
     func notes(on wanted: [WorkloadConfiguration]) -> [String] {
         lacks.compactMap { lack in
-            let names = wanted.filter { $0.limits.names.contains(lack.what) }.map(\.workload.description)
+            let names = wanted.filter { $0.limits.limitedResourceNames.contains(lack.what) }.map(
+                \.workload.description)
             guard !names.isEmpty else { return nil }
             return
                 "note: \(lack.what) of \(HostLimits.list(names)) won't be limited on this host: \(lack.why)"

@@ -77,7 +77,7 @@ enum InstanceChecks {
         guard StoredOrders.specs(in: paths).values.contains(where: { $0.addressing?.salt != nil }) else {
             return []
         }
-        return (AddressBook(paths)?.clashes ?? []).map { instance, other in
+        return (AddressBook(paths)?.collisions ?? []).map { instance, other in
             .bad(
                 "addresses", "\(instance) has the same address as \(other), and is omitted from lists",
                 fix: "apply the file of \(instance.workload) again to restart it with new addresses")
@@ -88,7 +88,7 @@ enum InstanceChecks {
     /// they see.
     private static func callersAddresses(_ instance: Instance) -> [Finding] {
         guard instance.report["datapath"].text == "slirp",
-            FileStatus(instance.directory + "/" + InstanceStatement.fileName) != nil
+            FileStatus(instance.directory + "/" + InstanceAddressInfo.fileName) != nil
         else { return [] }
         return [
             .note(
@@ -115,7 +115,7 @@ enum InstanceChecks {
     private static func zombies(_ instance: Instance) -> [Finding] {
         guard let process = instance.report["workload_pid"].integer.flatMap({ Int32(exactly: $0) }),
             instance.configuration?.images.isEmpty == false,
-            case let count = ProcessUsage.zombies(below: process), count > 100
+            case let count = ProcessUsage.zombieCount(below: process), count > 100
         else { return [] }
         return [
             .note(

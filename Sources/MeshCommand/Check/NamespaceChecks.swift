@@ -45,8 +45,8 @@ enum NamespaceChecks {
             fix: code == ENOSPC
                 ? "as root: raise user.max_user_namespaces (now \(sysctl("user.max_user_namespaces") ?? 0))"
                 : HostKind.current == .lxc
-                    ? HostKind.lxc.adviceForProcesses
-                    : SecurityModule.suspect() ?? "in a container, " + HostKind.adviceForSeccomp)
+                    ? HostKind.lxc.adviceForProcMount
+                    : SecurityModule.denialHint() ?? "in a container, " + HostKind.adviceForSeccomp)
     }
 
     private static let appArmor = "kernel.apparmor_restrict_unprivileged_userns"
@@ -78,7 +78,7 @@ enum NamespaceChecks {
         case let code?:
             return .bad(
                 subject, "cannot mount their own /proc: \(errorText(code))",
-                fix: HostKind.current.adviceForProcesses)
+                fix: HostKind.current.adviceForProcMount)
         }
     }
 

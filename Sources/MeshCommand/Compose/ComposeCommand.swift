@@ -98,7 +98,7 @@ struct ComposeTranslation {
         request.selection.refusesEjected = isLinked
         guard [.up, .create, .scale, .pull, .build, .run].contains(verb) else { return }
         try target.settings.refuseImageSettings(
-            architecture: try SSHHost.named() == nil ? ImageProcessor.own : nil)
+            architecture: try SSHHost.named() == nil ? ImageArchitecture.own : nil)
         request.set([.proxy: target.settings.proxyVariables(for: target.endpoint)])
     }
 

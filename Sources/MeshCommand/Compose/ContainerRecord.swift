@@ -77,7 +77,7 @@ struct ContainerRecord {
     }
 
     private var command: String {
-        let configuration: WorkloadConfiguration? = container.spec.typedWithoutPeers
+        let configuration: WorkloadConfiguration? = container.spec.configurationWithoutPeers
         let words: [String] = (configuration?.image.entrypoint ?? []) + (configuration?.command ?? [])
         let line: String = words.map { $0.contains(" ") ? "'\($0)'" : $0 }.joined(separator: " ")
         return JSON.text(shortened(line, to: 20)).description
@@ -92,7 +92,7 @@ struct ContainerRecord {
     }
 
     private var mounts: [String] {
-        (container.spec.typedWithoutPeers?.image.volumes ?? []).compactMap { volume -> String? in
+        (container.spec.configurationWithoutPeers?.image.volumes ?? []).compactMap { volume -> String? in
             switch volume.source {
             case .named(let name): outline.dockerName(ofVolume: "\(outline.namespace)/\(name)")
             case .path(let path): path

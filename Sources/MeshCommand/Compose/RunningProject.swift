@@ -32,7 +32,7 @@ struct ServiceContainer {
 
     /// The deployed image, which may differ from the one now in the compose file.
     var image: String {
-        let configuration: WorkloadConfiguration? = spec.typedWithoutPeers
+        let configuration: WorkloadConfiguration? = spec.configurationWithoutPeers
         let program: WorkloadProgram? = configuration?.programs.first {
             $0.name == service.program ?? spec.workload.name
         }
@@ -40,7 +40,7 @@ struct ServiceContainer {
     }
 
     var publications: [Publication] {
-        state == .running ? (spec.typedWithoutPeers?.publish ?? []) + spec.published : []
+        state == .running ? (spec.configurationWithoutPeers?.publish ?? []) + spec.published : []
     }
 }
 

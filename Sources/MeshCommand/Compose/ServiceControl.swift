@@ -150,8 +150,8 @@ struct ServiceControl {
         for service in services where service.isOrphan {
             guard let spec = project.specs[service.workload] else { continue }
             // Ignore generated volumes, which mesh uses in a domain to deliver read-only files and which hold no data.
-            let generated = Set(spec.generatedVolumes.map(spec.title(ofVolume:)))
-            let volumes: [String] = spec.typedWithoutPeers?.namedVolumes() ?? []
+            let generated = Set(spec.generatedVolumes.map(spec.qualifiedName(ofVolume:)))
+            let volumes: [String] = spec.configurationWithoutPeers?.namedVolumes() ?? []
             guard let title = volumes.first(where: { !known.contains($0) && !generated.contains($0) }) else {
                 continue
             }
@@ -177,7 +177,7 @@ struct ServiceControl {
         for name in names where !used.contains(name) {
             guard let image = store.image(name) else { continue }
             try store.remove(image)
-            lines += "\(name.familiar): removed\n"
+            lines += "\(name.shortName): removed\n"
         }
         if !lines.isEmpty { try store.clean() }
         return lines

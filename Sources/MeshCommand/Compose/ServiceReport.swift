@@ -131,7 +131,7 @@ struct ServiceReport {
                 let digest = container.spec.images[image] ?? store.image(image)?.digest
             else { return nil }
             let (written, tag): (String, String) = (
-                String(image.familiar.prefix { $0 != "@" }), image.tag ?? ""
+                String(image.shortName.prefix { $0 != "@" }), image.tag ?? ""
             )
             return .object([
                 "ID": .text(digest), "ContainerName": .text(name(of: container)),
@@ -161,7 +161,7 @@ struct ServiceReport {
         let existing = Set(ManagedVolume.all(in: request.paths).map(\.title) + others)
         let used: [String] = services.flatMap {
             outline.source == nil
-                ? project.specs[$0.workload]?.typedWithoutPeers?.writtenVolumes ?? [] : $0.volumes
+                ? project.specs[$0.workload]?.configurationWithoutPeers?.writableVolumes ?? [] : $0.volumes
         }
         let names: [String] = existing.intersection(used).map(outline.dockerName(ofVolume:)).sorted()
         if request.has(.quiet) { return lines(names) }

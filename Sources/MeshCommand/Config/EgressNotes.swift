@@ -17,7 +17,7 @@ enum EgressNotes {
     ) throws(ConfigurationFailure) -> [ConfigurationProblem] {
         let entries = Array(zip(compiled.configuration.egress, compiled.egressLines))
         let futile = entries.compactMap { entry, line in
-            entry.futility.map { ConfigurationProblem(line: line, $0) }
+            entry.reasonNeverMatches.map { ConfigurationProblem(line: line, $0) }
         }
         guard futile.isEmpty else { throw ConfigurationFailure(file: file, problems: futile) }
         return missing(compiled.configuration).map { host, error in
@@ -33,7 +33,7 @@ enum EgressNotes {
         let listed = Set(configuration.egress.compactMap(\.host)).filter { !NetworkLiteral.isAddress($0) }
         let hosts = listed.filter { host == nil || $0 == host }.sorted()
         let answers = hosts.map { Lookup.begin($0) }
-        let deadline = MonotonicTime.awakeMilliseconds() + 3_000
+        let deadline = MonotonicTime.millisecondsExcludingSuspend() + 3_000
         return zip(hosts, answers).flatMap { host, answer in
             let addresses = answer?.wait(until: deadline) ?? []
             return EgressPolicy.inwardLines(configuration, host: host, leadsTo: addresses).map { (host, $0) }
@@ -83,7 +83,7 @@ private struct Lookup {
     /// Returns the resolved addresses, or nil if the lookup doesn't finish by the deadline.
     func wait(until deadline: Int) -> [IPAddress]? {
         defer { close(reader) }
-        let left = max(0, deadline - MonotonicTime.awakeMilliseconds())
+        let left = max(0, deadline - MonotonicTime.millisecondsExcludingSuspend())
         guard Poll.wait(for: .input(reader), milliseconds: left) == .ready else { return nil }
         var numbers = [UInt32](repeating: 0, count: 64)
         let count = numbers.withUnsafeMutableBytes { read(reader, $0.baseAddress, $0.count) }

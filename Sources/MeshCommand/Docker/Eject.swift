@@ -229,7 +229,7 @@ private struct Ejection {
     private mutating func stop() throws {
         for (hosts, names) in project.services {
             let specs: [WorkloadSpec] = try names.compactMap { try hosts.acceptedOrder(.order($0))?.spec }
-            for level in Need.endLevels(of: names, among: specs) where !isDry {
+            for level in StartDependency.endLevels(of: names, among: specs) where !isDry {
                 let pause = try ServicePause(of: level, hosts)
                 pauses.append(pause)
                 try pause.begin()

@@ -185,17 +185,17 @@ struct MoveIn {
                     name.digest == nil,
                     let id = try image(of: service, named: name)
                 else { continue }
-                let known: StoredImage? = taken["\(name.full) \(id)"]
+                let known: StoredImage? = taken["\(name.fullName) \(id)"]
                 let image: StoredImage = try known ?? engine.docker.saveImage(id, as: name, in: store)
-                taken["\(name.full) \(id)"] = image
+                taken["\(name.fullName) \(id)"] = image
                 try store.noteTaken(image, as: name, for: workload.spec.workload)
-                if known == nil { lines.append("\(name.familiar): imported from docker") }
+                if known == nil { lines.append("\(name.shortName): imported from docker") }
             }
         }
     }
 
     private func image(of service: ComposeWorkload, named name: ImageName) throws -> String? {
-        let tags: [String] = project.builtImageNames(of: service.service) + [name.familiar]
+        let tags: [String] = project.builtImageNames(of: service.service) + [name.shortName]
         return try containers.first { $0.service == service.service }?.image
             ?? tags.flatMap { try engine.docker.run(["images", "--quiet", "--no-trunc", $0]) }.first
     }

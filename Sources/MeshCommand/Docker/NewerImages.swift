@@ -102,7 +102,7 @@ struct NewerImages {
                 guard let name = try? ImageName(parsing: service.configuration.image.name),
                     name.digest == nil, seen.insert(name).inserted
                 else { continue }
-                let tag: String = project.builtImageNames(of: service.service).first ?? name.familiar
+                let tag: String = project.builtImageNames(of: service.service).first ?? name.shortName
                 guard let json = try docker.image(tag) else {
                     return Notices.send(
                         "warning: docker is not responding, so mesh cannot check it for newer images\n")
@@ -128,17 +128,17 @@ struct NewerImages {
     /// Imports a Dockerfile's base image from docker, if docker has a newer one. Outside `mesh compose`, only prints a warning.
     func takeBase(_ name: ImageName) throws(CommandError) {
         guard name.digest == nil, let docker = NewerImages.engine(request),
-            let json = try? docker.image(name.familiar), let id = json["Id"].text
+            let json = try? docker.image(name.shortName), let id = json["Id"].text
         else { return }
         var own: ImageFacts? { store.image(name).map { ImageFacts($0, request.paths) } }
-        let sighting = ImageSighting(of: name.familiar, request.paths)
+        let sighting = ImageSighting(of: name.shortName, request.paths)
         let verdict: ImageFacts.Verdict = sighting.verdict(on: json, against: own)
         if verdict == .take, request.has(.compose) {
-            do { try importImage(id, called: name.familiar, as: name, from: docker) } catch {
+            do { try importImage(id, called: name.shortName, as: name, from: docker) } catch {
                 throw CommandError(error)
             }
         } else if verdict != .keep {
-            return warn(of: name.familiar, as: name, unusedBy: "the build")
+            return warn(of: name.shortName, as: name, unusedBy: "the build")
         }
         sighting.note(id, beside: own)
     }
@@ -153,7 +153,7 @@ struct NewerImages {
     private func warn(of tag: String, as name: ImageName, unusedBy user: String) {
         Notices.send(
             "warning: docker has a newer image \(tag), which \(user) doesn't use; to use it: "
-                + "docker save -o FILE \(tag), then mesh image import FILE \(name.familiar)\n")
+                + "docker save -o FILE \(tag), then mesh image import FILE \(name.shortName)\n")
     }
 
     private func ownImage(_ name: ImageName, of workload: WorkloadName) -> ImageFacts? {

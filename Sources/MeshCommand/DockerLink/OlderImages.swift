@@ -44,16 +44,16 @@ enum OlderImages {
                     : theirs.content != own.content && theirs.verdict(against: own) == .keep
             else { continue }
             Notices.send(
-                Table.visible("mesh: loading \(name.familiar) into docker, because mesh has a newer image")
+                Table.visible("mesh: loading \(name.shortName) into docker, because mesh has a newer image")
                     + "\n")
-            let scratch: String = "\(paths.comingImagesDirectory)/\(getpid()).load"
-            try KeyFiles.makeDirectory(paths.comingImagesDirectory)
+            let scratch: String = "\(paths.incomingImagesDirectory)/\(getpid()).load"
+            try KeyFiles.makeDirectory(paths.incomingImagesDirectory)
             try KeyFiles.makeDirectory(scratch)
             defer { rmdir(scratch) }
-            try DockerImage(name: name, digest: nil, tags: [name.familiar]).load(
+            try DockerImage(name: name, digest: nil, tags: [name.shortName]).load(
                 stored, by: docker, scratch: scratch, paths)
-            if let id = try docker.image(name.familiar)?["Id"].text {
-                ImageSighting(of: name.familiar, paths).note(id, beside: own)
+            if let id = try docker.image(name.shortName)?["Id"].text {
+                ImageSighting(of: name.shortName, paths).note(id, beside: own)
             }
         }
     }

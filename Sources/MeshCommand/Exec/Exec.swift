@@ -91,7 +91,7 @@ struct Exec: ParsableCommand {
     func run() throws {
         let name: String = workload + (index.flatMap { $0 > 0 ? ".\($0)" : nil } ?? "")
         let inner = program == nil ? ProgramArgument.find(name, in: directories.paths) : nil
-        var order: ProgramOrder = Exec.passedOrder() ?? typedOrder()
+        var order: ProgramExecRequest = Exec.passedOrder() ?? typedOrder()
         order.program = order.program ?? inner?.program
         do { try run(order, in: inner?.workload ?? name) } catch let failure as CommandError {
             throw CommandError(
@@ -100,8 +100,8 @@ struct Exec: ParsableCommand {
         }
     }
 
-    private func typedOrder() -> ProgramOrder {
-        var order = ProgramOrder(words: words)
+    private func typedOrder() -> ProgramExecRequest {
+        var order = ProgramExecRequest(words: words)
         (order.hasTerminal, order.program, order.user, order.isDetached) = (tty, program, user, detach)
         order.directory = workdir.map { Array($0.utf8) }
         order.transfer = getenv(FileTransfer.variableName).flatMap {
@@ -116,7 +116,7 @@ struct Exec: ParsableCommand {
         return order
     }
 
-    private func run(_ order: ProgramOrder, in name: String) throws -> Never {
+    private func run(_ order: ProgramExecRequest, in name: String) throws -> Never {
         let (offer, paths): (InputOffer?, MeshPaths) = (inputOffer(), directories.paths)
         if interactive, tty, isatty(STDIN_FILENO) == 0 {
             throw CommandError("standard input is not a terminal", fix: "use -i without -t")
@@ -160,12 +160,12 @@ struct Exec: ParsableCommand {
     }
 
     /// Returns the exec request that this host's agent has received from another host and passed to this process, if any.
-    private static func passedOrder() -> ProgramOrder? {
+    private static func passedOrder() -> ProgramExecRequest? {
         guard let file = getenv(OrderedRun.orderVariable).flatMap({ Int32(String(cString: $0)) }),
             lseek(file, 0, SEEK_SET) == 0
         else { return nil }
         defer { close(file) }
-        return FileBytes.read(file, upTo: 8 << 20).flatMap { try? ProgramOrder(canonical: $0) }
+        return FileBytes.read(file, upTo: 8 << 20).flatMap { try? ProgramExecRequest(canonical: $0) }
     }
 
     /// The program and its arguments as raw bytes, taken from the end of the command line.

@@ -14,11 +14,11 @@ enum ProgramArgument {
                 Instance(directory: $0, status: .failure(.gone), paths: paths).isCalled(text)
             })
         else { return nil }
-        let name = MeshNames.dashed(text)
+        let name = MeshNames.replacingUnderscores(text)
         let specs = StoredOrders.specs(in: paths)
         guard ManagedNames.called(name, among: Array(specs.keys)).isEmpty else { return nil }
         let found = specs.flatMap { workload, spec in
-            (spec.typed?.programs ?? []).filter {
+            (spec.decodedConfiguration?.programs ?? []).filter {
                 [$0.name, "\(workload.namespace)/\($0.name)"].contains(name)
             }
             .map { (workload.description, $0.name) }

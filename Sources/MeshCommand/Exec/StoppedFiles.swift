@@ -21,7 +21,7 @@ struct StoppedFiles {
         guard (try? Instance.named(text, in: paths)) == nil else { return nil }
         let specs: [WorkloadName: WorkloadSpec] = StoredOrders.specs(in: paths)
         let names: [WorkloadName] = ManagedNames.called(
-            MeshNames.dashed(text.prefix { $0 != "." }.description), among: Array(specs.keys))
+            MeshNames.replacingUnderscores(text.prefix { $0 != "." }.description), among: Array(specs.keys))
         guard names.count == 1, let spec = specs[names[0]] else { return nil }
         (slot, self.paths) = (Slot(names[0], InstanceName(text).number ?? 0), paths)
         self.spec = spec
@@ -54,7 +54,7 @@ struct StoppedFiles {
     }
 
     func perform(_ transfer: FileTransfer) throws -> Never {
-        guard let given = spec.typed, !given.image.name.isEmpty, given.programs.isEmpty else {
+        guard let given = spec.decodedConfiguration, !given.image.name.isEmpty, given.programs.isEmpty else {
             throw CommandError(
                 "\(slot) isn't running, and has no single image whose files could be mounted",
                 fix: "start it first")
@@ -72,9 +72,9 @@ struct StoppedFiles {
         }
         // Pass the same image and mounts as for a normal start, or the launcher would reject the instance's saved filesystem changes.
         var ordered: WorkloadSpec = spec
-        ordered.orderImages()
+        ordered.pinImageDigests()
         let variables: [String] = [
-            mounts.variable, "\(MeshPaths.instanceNumberName)=\(slot.number)",
+            mounts.environmentEntry, "\(MeshPaths.instanceNumberName)=\(slot.number)",
             "\(FileTransfer.variableName)=\(transfer.variableValue)",
         ].compactMap { $0 }
         for variable in ordered.environment + variables { putenv(strdup(variable)) }

@@ -29,7 +29,7 @@ extension Explain {
         var theirs: ExplainedEnd? = ends.known.first { $0.end.configuration.workload == callee }
         if theirs == nil, !sites.isEmpty || request != nil { theirs = try elsewhere().first }
         for own in ends.known where own.end.configuration.workload == .sites {
-            for site in sites where site.port == port.port && !site.isClosed {
+            for site in sites where site.port == port.port && !site.deniesAllClients {
                 guard
                     let index = own.end.configuration.publish.firstIndex(where: { $0.port == site.ports[0] })
                 else { continue }
@@ -63,7 +63,9 @@ extension WorkloadConfiguration {
     /// Returns whether a published port forwards its clients to `port` of `callee`.
     fileprivate func leads(_ publication: Publication, to callee: WorkloadName, _ port: ServicePort) -> Bool {
         guard publication.port.protocol == port.protocol else { return false }
-        if let way = way(of: publication) { return way.callee == callee && way.target == port.port }
+        if let way = forwardingTarget(of: publication) {
+            return way.callee == callee && way.target == port.port
+        }
         return workload == callee && publication.target == port.port
     }
 }

@@ -142,7 +142,7 @@ struct Explain: Command {
     static var now: Now {
         Now(
             monotonic: MonotonicTime(
-                nanoseconds: UInt64(clamping: MonotonicTime.awakeMilliseconds()) * 1_000_000),
+                nanoseconds: UInt64(clamping: MonotonicTime.millisecondsExcludingSuspend()) * 1_000_000),
             wall: WallTime(seconds: Int64(WallTime.currentSeconds())))
     }
 }

@@ -96,7 +96,7 @@ struct Explanation {
         if theirs == nil, unknown.isEmpty { unknown.append(callee.description) }
         notes.append(
             "the site \(site.names[0])\(site.path) forwards to this "
-                + "port\(site.isGuarded ? ", for clients that its access rules allow" : "")"
+                + "port\(site.hasAccessControl ? ", for clients that its access rules allow" : "")"
         )
     }
 

@@ -86,7 +86,7 @@ struct GuestCall {
                 fix: "use a token from mesh invite --guests --may-run \(other)")
         }
         let grant = TrustGrant(bundle: newest, discoveryKey: given.discoveryKey, issuer: given.issuer)
-        if let objection = grant.objection(to: key.publicKey, at: .current()) {
+        if let objection = grant.validationError(to: key.publicKey, at: .current()) {
             throw CommandError("the certificate from \(address) is invalid: \(objection)", fix: fix)
         }
         return grant

@@ -23,13 +23,13 @@ enum GuestChecks {
                 "guest", "\(name) is revoked, or its token was cancelled",
                 fix: "put a new token into its file")
         }
-        guard (try? TrustFiles(paths))?.bundle.isCutOff(issuer) != true else {
+        guard (try? TrustFiles(paths))?.bundle.isVoidedByRootRemoval(issuer) != true else {
             return .bad(
                 "guest",
                 "the manager that certified \(name) was removed, and no other manager has renewed the certificate",
                 fix: "see the launch's standard error")
         }
-        guard !CertificateLifetime(of: issuer).isAlarming(at: .current()) else {
+        guard !CertificateLifetime(of: issuer).isRenewalOverdue(at: .current()) else {
             return .bad(
                 "guest", "the certificate of \(name) ends at \(issuer.notAfter.rfc3339), and wasn't renewed",
                 fix: "see the launch's standard error")

@@ -50,9 +50,9 @@ struct GuestInvitation {
     /// Waits until the node has saved the token. The node offers a token to its neighbours before saving it, so it has then been
     /// shared.
     private func awaitSharing(of id: [UInt8]) throws(CommandError) {
-        let deadline: Int = MonotonicTime.awakeMilliseconds() + 10_000
+        let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + 10_000
         while try !GuestTokenStore.tokens(paths).contains(where: { $0.terms.id == id }) {
-            guard MonotonicTime.awakeMilliseconds() < deadline else {
+            guard MonotonicTime.millisecondsExcludingSuspend() < deadline else {
                 throw CommandError(
                     "the node has not shared the token with the other hosts",
                     fix:

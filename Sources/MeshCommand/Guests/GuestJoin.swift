@@ -23,7 +23,7 @@ struct GuestJoin {
     ) -> Bool {
         issuer.guestTokenID.map(tokenIDs.contains) == true && revoked.isDisjoint(with: issuer.revocableKeyIDs)
             && bundle.isByCurrentManager(issuer, revoked: revoked)
-            && now < CertificateLifetime(of: issuer).renewal(at: now)
+            && now < CertificateLifetime(of: issuer).renewalTime(at: now)
     }
 
     /// Joins, or renews the certificate if necessary. Returns the guest's certificate, and whether it is new.

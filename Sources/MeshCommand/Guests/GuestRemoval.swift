@@ -108,17 +108,19 @@ struct GuestRemoval {
         var pending: [[UInt8]: KnownGuest] = [:]
         var seen: [KnownGuest] = guests
         var hasWarned: Bool = false
-        let deadline: Int = MonotonicTime.awakeMilliseconds() + Self.renewalTimeout
+        let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + Self.renewalTimeout
         while true {
             // Stop waiting for a guest only once it has a new certificate, because a guest is briefly unlisted while it moves to
             // another host.
             for guest in seen { pending[guest.issuerKeyID] = isLate(guest) ? guest : nil }
             guard pending.values.contains(where: \.renewsAnywhere),
-                MonotonicTime.awakeMilliseconds() < deadline
+                MonotonicTime.millisecondsExcludingSuspend() < deadline
             else {
                 break
             }
-            if !hasWarned, MonotonicTime.awakeMilliseconds() > deadline - Self.renewalTimeout + 2_000 {
+            if !hasWarned,
+                MonotonicTime.millisecondsExcludingSuspend() > deadline - Self.renewalTimeout + 2_000
+            {
                 hasWarned = true
                 Notices.send("waiting up to 10 s for guests to renew their certificates at another manager\n")
             }
@@ -163,7 +165,8 @@ struct GuestRemoval {
             )
         }
         let cut: [KnownGuest] = late.filter { guest in
-            roster.isRemoved(guest.rootKeyID) && !roster.keeps(guest.issuerKeyID, of: guest.rootKeyID)
+            roster.isRemoved(guest.rootKeyID)
+                && !roster.stillCertifies(guest.issuerKeyID, of: guest.rootKeyID)
         }
         if case let renewing = cut.filter(\.renewsAnywhere), !renewing.isEmpty {
             notes.append(

@@ -37,7 +37,7 @@ struct HostRemoval {
         // may still need retiring.
         var keyID = managers.roster.managers.first { $0.host == name.lowercased() }?.hostKeyID
         // Fall back on the founding root, because nodes of the first release stored no list of hosts.
-        if isForced, managers.roster.managers.isEmpty, WorkloadName.isLabel(name.lowercased()) {
+        if isForced, managers.roster.managers.isEmpty, WorkloadName.isDNSLabel(name.lowercased()) {
             keyID = managers.roster.founding.first?.signingKey.keyID
         }
         guard
@@ -232,7 +232,7 @@ struct HostRemoval {
         guard !others.isEmpty, needsConfirmation else { return [done] }
         return [
             "\(done); confirm that on \(others.joined(separator: ", ")):",
-            "mesh hosts accept \(takeover.host) \(takeover.code)",
+            "mesh hosts accept \(takeover.host) \(takeover.confirmationCode)",
         ]
     }
 }

@@ -35,7 +35,7 @@ struct HostsAccept: Command {
         _ = try RunningNode(options.directories.value)
         var found: ManagerStatement?
         _ = DomainManagers.wait(paths, seconds: 15) { roster in
-            found = roster.managers.first { $0.code == code }
+            found = roster.managers.first { $0.confirmationCode == code }
             return found != nil
         }
         guard let found else {

@@ -49,7 +49,7 @@ struct HostsAdd: Command {
         guard name == nil || machines.count == 1 else {
             throw ValidationError("--name requires a single machine")
         }
-        if let name, !WorkloadName.isLabel(name) {
+        if let name, !WorkloadName.isDNSLabel(name) {
             throw ValidationError("invalid --name \(name): use a single label of a-z, 0-9 and -")
         }
     }
@@ -89,7 +89,9 @@ struct HostsAdd: Command {
 
     private func awaitHeartbeat(of name: String) throws {
         let hosts: DomainHosts = try DomainHosts.needed(options.directories.value)
-        let isHeard: Bool = try hosts.runner.wait(deadline: MonotonicTime.awakeMilliseconds() + 60_000) {
+        let isHeard: Bool = try hosts.runner.wait(
+            deadline: MonotonicTime.millisecondsExcludingSuspend() + 60_000
+        ) {
             () throws(CommandError) in
             try hosts.all().contains { $0.hostStatus.host == name && $0.isAlive }
         }

@@ -117,7 +117,7 @@ struct HostsRestore: Command {
         // Change the owner, because the node's user may have a different uid on this machine.
         if paths.domain != paths.state, let owner = FileStatus(paths.domain)?.owner {
             _ = try ToolRun.run(["chown", "-hR", "\(owner):", "--", draft + "/system"])
-            guard Durable.syncDisk(of: draft) else { throw DiskSpace.failure(draft) }
+            guard Durable.syncFileSystem(of: draft) else { throw DiskSpace.failure(draft) }
         }
         DomainChange.endNode(paths)
         let aside = "\(paths.state)/host.replaced-\(KeyFiles.now().seconds)"

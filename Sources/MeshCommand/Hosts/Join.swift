@@ -61,7 +61,7 @@ struct Join: Command {
     func validate() throws {
         guard file == nil || words.isEmpty else { throw ValidationError("give either a token or --file") }
         guard port != 0 else { throw ValidationError("--port must be 1 to 65535") }
-        if let host, !WorkloadName.isLabel(host) {
+        if let host, !WorkloadName.isDNSLabel(host) {
             throw ValidationError("invalid --host \(host): use a single label of a-z, 0-9 and -")
         }
     }
@@ -233,8 +233,8 @@ struct Join: Command {
     /// Waits for this host's operator and policy keys, and returns whether they arrived. The node gets them signed by the host
     /// that has the root, unless that host runs an earlier release.
     private static func hasKeys(_ paths: MeshPaths, within seconds: Int) -> Bool {
-        let deadline = MonotonicTime.awakeMilliseconds() + seconds * 1000
-        while MonotonicTime.awakeMilliseconds() < deadline {
+        let deadline = MonotonicTime.millisecondsExcludingSuspend() + seconds * 1000
+        while MonotonicTime.millisecondsExcludingSuspend() < deadline {
             if (try? OperatorKey.own(paths)) != nil, (try? PolicyKey.installed(paths)) != nil { return true }
             usleep(10_000)
         }

@@ -42,7 +42,7 @@ struct JoinCall {
                     "the trust domain of the host at \(address) does not match the token",
                     fix: "don't trust that host; create a new join token on the intended host")
             }
-            if let objection = grant.objection(to: key, at: KeyFiles.now()) {
+            if let objection = grant.validationError(to: key, at: KeyFiles.now()) {
                 throw CommandError(
                     "cannot join: the certificate that \(inviter) issued is invalid: \(objection)",
                     fix: "create a new join token")

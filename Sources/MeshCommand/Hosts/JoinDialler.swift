@@ -37,7 +37,7 @@ struct JoinDialler {
         let target: Target
         let endpoint: Endpoint?
         let socket: Int32
-        let startedAt: Int = MonotonicTime.awakeMilliseconds()
+        let startedAt: Int = MonotonicTime.millisecondsExcludingSuspend()
         var state: State
         var session: JoinSession?
 
@@ -78,7 +78,7 @@ struct JoinDialler {
     /// Waits for the next answer. Returns nil once every address has answered, failed or timed out.
     mutating func nextAnswer() -> (address: JoinToken.Address, secret: InvitationSecret, message: [UInt8])? {
         while true {
-            let now: Int = MonotonicTime.awakeMilliseconds()
+            let now: Int = MonotonicTime.millisecondsExcludingSuspend()
             let pending: [Attempt] = attempts.filter { $0.isPending(at: now) }
             if pending.isEmpty || now >= nextStart, let target = waiting.popFirst() {
                 attempts += Self.endpoints(of: target.address).map { Attempt(target, $0) }
@@ -118,7 +118,7 @@ struct JoinDialler {
         let handshake: Handshake = attempt.target.handshakes[0]
         do {
             if attempt.state == .connecting {
-                let error = Socket.failure(of: attempt.socket)
+                let error = Socket.pendingError(of: attempt.socket)
                 guard error == 0 else {
                     attempt.state = .over(Attempt.outcome(error))
                     return nil

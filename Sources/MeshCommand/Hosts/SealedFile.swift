@@ -101,7 +101,7 @@ final class SealedFile {
 
     /// Reads and decrypts the next chunk. Returns an empty chunk at the end, and nil if the passphrase is wrong or the file is damaged.
     func next() -> [UInt8]? {
-        PassphraseSeal.length(FileBytes.read(descriptor, upTo: 4) ?? []).flatMap {
+        PassphraseSeal.pieceLength(FileBytes.read(descriptor, upTo: 4) ?? []).flatMap {
             seal.open(FileBytes.read(descriptor, upTo: $0) ?? [])
         }
     }

@@ -45,7 +45,7 @@ enum RenewalOrder {
         var results: [Result<JSON, IdentityFailure>?] = orders.map { order in
             if case .failure(let failure) = order { .failure(failure) } else { nil }
         }
-        let deadline = MonotonicTime.awakeMilliseconds() + timeout
+        let deadline = MonotonicTime.millisecondsExcludingSuspend() + timeout
         while true {
             let open = results.indices.filter { results[$0] == nil }
             if open.isEmpty { break }
@@ -54,7 +54,7 @@ enum RenewalOrder {
                 guard let before = try? orders[index].get() else { continue }
                 results[index] = judge(report.report, since: before)
             }
-            guard MonotonicTime.awakeMilliseconds() < deadline else { break }
+            guard MonotonicTime.millisecondsExcludingSuspend() < deadline else { break }
             usleep(5_000)
         }
         return results.map { $0 ?? .failure(IdentityFailure(text: "has no new certificate after 5 s")) }

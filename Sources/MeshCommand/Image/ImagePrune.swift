@@ -20,7 +20,7 @@ struct ImagePrune: Command {
         let store = ImageStore(paths: paths)
         let needed = Set(
             StoredOrders.versions(in: paths).flatMap { $0.readConfiguration()?.images ?? [] }.compactMap {
-                (try? ImageName(parsing: $0.name))?.full
+                (try? ImageName(parsing: $0.name))?.fullName
             })
         let unused = store.images().filter { !needed.contains($0.name) && !store.isRunning($0) }
         var outcomes = ImageOutcomes()

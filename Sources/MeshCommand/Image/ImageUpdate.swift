@@ -154,15 +154,15 @@ private struct UpdateRound {
         var (spec, digests) = (old, old.images)
         for name in old.imageNames {
             guard case .success(let image)? = newest[name] else { continue }
-            (digests[name], spec.imageOrigins[name.full]) = ImageStore(paths: paths).order(
+            (digests[name], spec.imageOrigins[name.fullName]) = ImageStore(paths: paths).order(
                 of: image, named: name, after: old)
-            if old.healthOfImage != nil, name.familiar == old.typed?.image.name {
+            if old.healthOfImage != nil, name.shortName == old.decodedConfiguration?.image.name {
                 spec.health = image.healthCheck
             }
         }
         spec.images = digests
         spec.statedLaunchVersion = nil
-        spec.orderImages()
+        spec.pinImageDigests()
         return spec
     }
 

@@ -22,7 +22,8 @@ enum DomainPart {
         // If the host was removed from the domain, wait until it has stopped its programs, which may still be in progress.
         let isDismissed = HostMembership.dismissal(runner.paths) != nil
         if isDismissed {
-            try runner.wait(deadline: MonotonicTime.awakeMilliseconds() + 60_000) { () throws(CommandError) in
+            try runner.wait(deadline: MonotonicTime.millisecondsExcludingSuspend() + 60_000) {
+                () throws(CommandError) in
                 try runner.list().allSatisfy { $0.process == 0 && $0.state != .waiting }
             }
         }

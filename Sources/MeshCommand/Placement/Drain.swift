@@ -114,7 +114,7 @@ struct Drain: Command {
     ///
     /// - Returns: a reason for each workload that remains.
     private func waitForWork(_ hosts: DomainHosts) throws -> [String] {
-        let begin = MonotonicTime.awakeMilliseconds()
+        let begin = MonotonicTime.millisecondsExcludingSuspend()
         var told: Set<String> = []
         return try hosts.runner.wait(recheck: RunnerClient.clockRecheck) { () throws -> [String]? in
             let left = try HostDuty.left(on: host, hosts)
@@ -124,7 +124,7 @@ struct Drain: Command {
                 view.answers(to: name).filter { $0.host == host }.flatMap(\.waits)
             }
             for wait in left.flatMap(waits).map(\.wording)
-            where MonotonicTime.awakeMilliseconds() - begin > 2_000 && told.insert(wait).inserted {
+            where MonotonicTime.millisecondsExcludingSuspend() - begin > 2_000 && told.insert(wait).inserted {
                 StandardError.write("mesh: \(Table.visible(wait))\n")
             }
             let once = Set(
@@ -135,7 +135,7 @@ struct Drain: Command {
                     || !view.answers(to: name).contains { $0.host != host && $0.isWilling }
             }
             guard stuck.count == left.count,
-                hosts.scope == .host || MonotonicTime.awakeMilliseconds() - begin > 5_000
+                hosts.scope == .host || MonotonicTime.millisecondsExcludingSuspend() - begin > 5_000
             else { return nil }
             let reasons = stuck.map { name in
                 guard !once.contains(name) else {
@@ -176,7 +176,7 @@ struct Drain: Command {
         let specs = try gone.sorted().compactMap { try hosts.order(of: $0)?.spec }
         let paths = hosts.runner.paths
         let lines = specs.flatMap { spec in
-            (spec.typed.map { UnnamedMount.all(of: $0, spec, paths) } ?? []).map { mount in
+            (spec.decodedConfiguration.map { UnnamedMount.all(of: $0, spec, paths) } ?? []).map { mount in
                 let rest = if case .bind = mount { "" } else { ", and is set aside there (mesh volume list)" }
                 return
                     "warning: \(spec.workload) moved without \(mount.wording), which stays on \(host)\(rest)"

@@ -88,7 +88,7 @@ extension HostDuty {
         // This change also readmits a host that was declared off while it was only unreachable.
         try HostDuty.requireKnown(name, hosts)
         try hosts.changeHost(name) { $0.duty = duty.rawValue }
-        let isDone = try hosts.runner.wait(deadline: MonotonicTime.awakeMilliseconds() + 5_000) {
+        let isDone = try hosts.runner.wait(deadline: MonotonicTime.millisecondsExcludingSuspend() + 5_000) {
             try hosts.all().contains { $0.hostStatus.host == name && $0.hostStatus.duty == duty }
         }
         let text = isDone ? duty.rawValue : "is not responding; the change applies when it reconnects"

@@ -237,7 +237,7 @@ enum PlanReport {
         ])
     }
 
-    private static func limit(_ limit: Preparation.Limit) -> JSON {
+    private static func limit(_ limit: PreLaunchSetup.Limit) -> JSON {
         let ends: [JSON] = [limit.soft, limit.hard].map { $0 == .max ? .null : .number("\($0)") }
         return .object(["resource": .number(Int(limit.resource)), "soft": ends[0], "hard": ends[1]])
     }

@@ -33,7 +33,7 @@ struct PolicyRollout {
     /// Sends the policy to the node, and waits up to `seconds` until every local sidecar enforces it.
     init(_ policy: SignedPolicy, _ paths: MeshPaths, within seconds: Int) throws {
         self.policy = policy
-        let start = MonotonicTime.awakeMilliseconds()
+        let start = MonotonicTime.millisecondsExcludingSuspend()
         waitsOnDisk = try !PolicyLink.send(policy, paths)
         // Check that the policy is on disk. A node writes a policy before confirming it, so a missing one means that the write failed.
         if try !HeldPolicy.all(paths).contains(where: {
@@ -44,7 +44,7 @@ struct PolicyRollout {
         while true {
             let instances = try Instance.all(in: paths)
             places = instances.map { place($0) }
-            milliseconds = MonotonicTime.awakeMilliseconds() - start
+            milliseconds = MonotonicTime.millisecondsExcludingSuspend() - start
             if places.allSatisfy(\.isDone) || milliseconds >= seconds * 1000 {
                 flowsCut = PolicyRollout.flowsCut(instances, by: policy.head)
                 return

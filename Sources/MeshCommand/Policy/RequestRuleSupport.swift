@@ -14,7 +14,7 @@ enum RequestRuleSupport {
         throws(CommandError) -> String?
     {
         guard rules.contains(where: { $0.kind == .requests }) else { return nil }
-        let isWide: Bool = rules.contains { $0.requests?.contains(where: \.needsWideSyntax) == true }
+        let isWide: Bool = rules.contains { $0.requests?.contains(where: \.needsExtendedHTTPSyntax) == true }
         let needsOrigins: Bool = isWide || restrictsOutsideBehindEntrance(rules)
         let feature: RequestRuleFeature = needsOrigins ? .origins : .policyRules
         let local: [Instance] = if let instances { instances } else { try Instance.all(in: paths) }

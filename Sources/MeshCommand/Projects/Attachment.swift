@@ -23,7 +23,7 @@ struct Attachment {
     /// The workloads that this command stops on Ctrl-C or on an abort.
     private let watched: [AppliedWorkload]
     private let shown: [WorkloadName]
-    private let begin: Int = MonotonicTime.awakeMilliseconds()
+    private let begin: Int = MonotonicTime.millisecondsExcludingSuspend()
     private let startTime: WallTime = .current()
 
     /// Validates the services that the options name, so create this value before making any change.
@@ -82,7 +82,7 @@ struct Attachment {
         // Pass a duration instead of a time to a remote machine, whose clock may differ. The extra second allows for the login.
         let since: String =
             try SSHHost.named() == nil
-            ? startTime.rfc3339 : "\((MonotonicTime.awakeMilliseconds() - begin) / 1_000 + 1)s"
+            ? startTime.rfc3339 : "\((MonotonicTime.millisecondsExcludingSuspend() - begin) / 1_000 + 1)s"
         let form: [String] =
             [request.has(.noLogPrefix) ? "--no-prefix" : "--prefix"]
             + (request.has(.timestamps) ? ["--timestamps"] : [])

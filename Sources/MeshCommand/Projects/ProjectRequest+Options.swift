@@ -164,7 +164,7 @@ extension ProjectRequest {
     func executor(source: (any ProjectSource)? = nil) -> PlanExecutor {
         var executor = PlanExecutor(directories, source: source)
         if let seconds = value(.waitTimeout).flatMap({ Int($0) }), seconds > 0 {
-            executor.deadline = MonotonicTime.awakeMilliseconds() + seconds * 1_000
+            executor.deadline = MonotonicTime.millisecondsExcludingSuspend() + seconds * 1_000
         }
         return executor
     }

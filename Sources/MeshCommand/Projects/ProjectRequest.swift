@@ -166,10 +166,10 @@ extension ProjectRequest {
     /// Decodes a request. Throws for a subcommand or option of a later release, because ignoring it would change the result.
     init(canonical bytes: [UInt8]) throws(CBORError) {
         let fields = try CBORFields(array: CBOR(canonical: bytes), of: "request", atLeast: 12)
-        self.init(verb: try fields.choice(0))
+        self.init(verb: try fields.enumCase(0))
         for item in try fields.array(1) {
             let row = try CBORFields(array: item, of: "option", atLeast: 1)
-            options[try row.choice(0)] = row.elements.dropFirst().compactMap(\.asText)
+            options[try row.enumCase(0)] = row.elements.dropFirst().compactMap(\.asText)
         }
         (services, command) = try (fields.texts(2), fields.texts(3))
         selection = ComposeSelection(profile: try fields.texts(4), projectName: fields[5]?.asText)

@@ -50,7 +50,7 @@ final class RequestedProject {
 
     func location(of path: String) -> String { receiver?.location(of: path) ?? path }
 
-    func generatedFiles(of volume: String) throws -> [CarriedFile] {
+    func generatedFiles(of volume: String) throws -> [EmbeddedFile] {
         generated = generated ?? GeneratedFiles(files.workloads, manifests: files.manifests)
         return try generated?.files(of: volume) ?? []
     }

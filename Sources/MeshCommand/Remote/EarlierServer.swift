@@ -59,7 +59,7 @@ struct EarlierServer {
     private func stopDependents() throws {
         let chosen: [WorkloadSpec] = try project.files.workloads(of: request.services, withNeeds: false).map(
             \.spec)
-        let levels: [[WorkloadName]] = Need.endLevels(
+        let levels: [[WorkloadName]] = StartDependency.endLevels(
             of: chosen.map(\.workload), among: project.files.workloads.map(\.spec))
         guard levels.count > 1 else { return }
         let running = Set(

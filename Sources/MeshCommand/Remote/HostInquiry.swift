@@ -58,7 +58,7 @@ enum HostInquiry {
         let fields = try CBORFields(array: CBOR(canonical: frame), of: "inquiry", atLeast: 3)
         let names: [String?] = try [1, 2].map { try fields.text($0) }.map { $0.isEmpty ? nil : $0 }
         let directories = MeshDirectories(runtimeDirectory: names[0], stateDirectory: names[1])
-        switch try fields.choice(0) as Subject {
+        switch try fields.enumCase(0) as Subject {
         case .projects: return CBOR.array(try KnownProjects(directories.paths).all().map(\.item)).encoded()
         case .dockerNames: return try DockerNames(directories.paths).json.bytes
         }

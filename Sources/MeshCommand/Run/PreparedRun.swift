@@ -100,7 +100,7 @@ struct PreparedRun {
     func execute() throws -> Never {
         do {
             guard let host = run.host else { try executeHere() }
-            var order = ProgramOrder(words: command.map { Array($0.utf8) })
+            var order = ProgramExecRequest(words: command.map { Array($0.utf8) })
             order.hasTerminal = allowsTerminal && isatty(STDIN_FILENO) == 1 && isatty(STDOUT_FILENO) == 1
             order.environment = getenv("TERM").map { [Array("TERM=\(String(cString: $0))".utf8)] } ?? []
             let name: String = run.name.description
@@ -113,7 +113,7 @@ struct PreparedRun {
     }
 
     private func executeHere() throws -> Never {
-        guard let spec = run.spec, let given = spec.typed else {
+        guard let spec = run.spec, let given = spec.decodedConfiguration else {
             throw CommandError(
                 "cannot read the config of \(run.name)", fix: "install the same mesh version on all hosts")
         }
@@ -121,7 +121,9 @@ struct PreparedRun {
         configuration.hasInit = spec.hasInit
         if isSent { try receiveFiles(of: spec) }
         let mounts: [Mount] = (isSent ? spec : StoredOrders.spec(of: run.name, in: paths) ?? spec).mounts
-        if let variable = binds(of: configuration, among: mounts).variable { putenv(strdup(variable)) }
+        if let variable = binds(of: configuration, among: mounts).environmentEntry {
+            putenv(strdup(variable))
+        }
         if isSent, !spec.images.isEmpty {
             setenv(MeshPaths.orderedImageName, spec.images.text, 1)
         } else if let image = try? ImageName(parsing: configuration.image.name),
@@ -154,7 +156,7 @@ struct PreparedRun {
         }
         // Clear a hostname that is also a name of the service, because that name would otherwise resolve to this one-off program.
         let hostName: String = given.image.hostName.lowercased()
-        if MeshNames.dashed(hostName) == given.workload.name
+        if MeshNames.replacingUnderscores(hostName) == given.workload.name
             || given.names.contains(where: { $0.name == hostName })
         {
             configuration.image.hostName = ""
@@ -163,7 +165,7 @@ struct PreparedRun {
     }
 
     private func receiveFiles(of spec: WorkloadSpec) throws {
-        if let path = spec.paths.first(where: { spec.needs(path: $0) && FileStatus($0) == nil }) {
+        if let path = spec.paths.first(where: { spec.requiresExisting(path: $0) && FileStatus($0) == nil }) {
             throw CommandError(
                 "\(path) is missing on \(ImageHost.ownName(paths) ?? "this host")", fix: "create it there")
         }
@@ -192,9 +194,9 @@ struct PreparedRun {
             let found: [Mount] = mounts.filter { mount in
                 guard mount.path != nil, mount.target == volume.target else { return false }
                 if mount.files != nil { return isSent || FileStatus(path) == nil }
-                return mount.isRedirected
+                return mount.isBackedByImplicitVolume
                     ? usesVolume(of: mount, for: path)
-                    : mount.confinement != nil && mount.path == path
+                    : mount.confiningDirectory != nil && mount.path == path
             }
             var mount: Mount? = found.first { $0.path == path } ?? found.first
             mount?.program = ""

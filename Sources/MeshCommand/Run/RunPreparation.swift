@@ -87,7 +87,7 @@ final class RunPreparation: ProjectSource {
     }
 
     private func startDependencies(of workload: AppliedWorkload, in project: RequestedProject) throws {
-        let needs: [Need] = workload.configuration.needs
+        let needs: [StartDependency] = workload.configuration.needs
         guard !needs.isEmpty || request.has(.removeOrphans) else { return }
         let answer: CommandOutput = try ProjectApplication(project, meeting: needs).answer()
         Notices.send(answer.warning + answer.text)
@@ -159,7 +159,7 @@ final class RunPreparation: ProjectSource {
         }
     }
 
-    func generatedFiles(of volume: String) throws -> [CarriedFile] {
+    func generatedFiles(of volume: String) throws -> [EmbeddedFile] {
         try project?.generatedFiles(of: volume) ?? []
     }
 
@@ -179,7 +179,8 @@ extension AppliedFiles {
             guard !members.isEmpty,
                 let index = members.firstIndex(where: { names.contains($0.service) }) ?? (isFirst ? 0 : nil)
             else { continue }
-            workload.configuration = workload.configuration.alone(workload.configuration.programs[index])
+            workload.configuration = workload.configuration.withOnlyProgram(
+                workload.configuration.programs[index])
             return workload
         }
         return nil

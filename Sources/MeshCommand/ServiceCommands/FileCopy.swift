@@ -187,10 +187,11 @@ struct FileCopy {
         let closed: [Int32] =
             action == .test
             ? [STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO] : action == .pack ? [STDIN_FILENO] : []
-        let input: [ChildProcess.Descriptor] = closed.map { .null($0) }
+        let input: [ChildProcess.DescriptorAction] = closed.map { .null($0) }
         guard let workload = end.workload else {
             // Pass `--no-unquote` only to the local tar, because the workload's tar may not support it.
-            return ChildProcess(["tar", "--no-unquote"] + transfer.tarWords.dropFirst(), descriptors: input)
+            return ChildProcess(
+                ["tar", "--no-unquote"] + transfer.tarCommand.dropFirst(), descriptors: input)
         }
         (transfer.followsLink, transfer.keepsOwners) = (followsLink, keepsOwners)
         let exec: [String] = [
@@ -198,7 +199,7 @@ struct FileCopy {
             "exec",
         ]
         return ChildProcess(
-            exec + (action == .unpack ? ["-i"] : []) + execOptions + [workload, "--"] + transfer.tarWords,
+            exec + (action == .unpack ? ["-i"] : []) + execOptions + [workload, "--"] + transfer.tarCommand,
             descriptors: input)
     }
 

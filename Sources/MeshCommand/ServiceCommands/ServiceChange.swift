@@ -134,7 +134,7 @@ final class ServiceChange: ProjectSource {
         removedVolumes = try VolumeRemoval(of: volumes, request.directories).answer(json: false)
     }
 
-    func generatedFiles(of volume: String) throws -> [CarriedFile] { try project.generatedFiles(of: volume) }
+    func generatedFiles(of volume: String) throws -> [EmbeddedFile] { try project.generatedFiles(of: volume) }
 
     func location(of path: String) -> String { project.location(of: path) }
 }

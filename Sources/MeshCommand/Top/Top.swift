@@ -48,7 +48,7 @@ struct Top: Command {
             kind: .top, name: subject.workload, details: .object(["milliseconds": .number(milliseconds)]))
         let calls = try view.call(query, lasts: true)
         var others: [String: JSON] = [:]
-        var drawsAt = MonotonicTime.awakeMilliseconds()
+        var drawsAt = MonotonicTime.millisecondsExcludingSuspend()
         while true {
             repeat {
                 guard let calls else { continue }
@@ -58,9 +58,10 @@ struct Top: Command {
                         if case .bytes(let bytes) = event { JSON(parsing: bytes) ?? .null } else { .null }
                 }
             } while calls != nil
-                && (MonotonicTime.awakeMilliseconds() < drawsAt || view.hosts.contains { others[$0] == nil })
-            usleep(UInt32(max(0, drawsAt - MonotonicTime.awakeMilliseconds()) * 1_000))
-            drawsAt = MonotonicTime.awakeMilliseconds() + milliseconds
+                && (MonotonicTime.millisecondsExcludingSuspend() < drawsAt
+                    || view.hosts.contains { others[$0] == nil })
+            usleep(UInt32(max(0, drawsAt - MonotonicTime.millisecondsExcludingSuspend()) * 1_000))
+            drawsAt = MonotonicTime.millisecondsExcludingSuspend() + milliseconds
             let reports = others.sorted { $0.key < $1.key }.map {
                 (host: String?.some($0.key), report: $0.value)
             }

@@ -40,7 +40,8 @@ enum DomainChange {
             (paths.policyDirectory, "policy"),
         ]
         for (directory, name) in directories where FileStatus(directory) != nil {
-            guard Durable.rename(directory, to: "\(aside)/\(name)"), Durable.syncName(directory) else {
+            guard Durable.rename(directory, to: "\(aside)/\(name)"), Durable.syncDirectoryEntry(directory)
+            else {
                 throw CommandError(
                     "cannot move \(directory) to \(aside): \(errorText(errno))", fix: "move it manually")
             }

@@ -62,7 +62,7 @@ enum SignatureRenewal {
             let runner = try? RunnerClient.started(directories.value),
             let hosts = try? DomainHosts(runner, begins: true), (try? hosts.waitUntilHeard()) != nil
         else { return }
-        let deadline = MonotonicTime.awakeMilliseconds() + 5_000
+        let deadline = MonotonicTime.millisecondsExcludingSuspend() + 5_000
         runner.wait(deadline: deadline) { (try? hosts.all().count) ?? 0 >= 2 }
     }
 

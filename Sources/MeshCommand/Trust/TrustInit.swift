@@ -20,7 +20,7 @@ struct TrustInit: Command {
     @Flag(help: "Print the output as JSON.") var json = false
 
     func validate() throws {
-        guard TrustDomain.isName(domain) else {
+        guard TrustDomain.isValidName(domain) else {
             throw ValidationError(
                 "\(domain) is not a valid domain name; use labels of a-z, 0-9 and -, separated by dots")
         }

@@ -24,7 +24,7 @@ struct TrustRequestCommand: Command {
     func answer() throws -> CommandOutput {
         let paths = options.directories.paths
         let name = host ?? TrustRequestCommand.hostName()
-        guard WorkloadName.isLabel(name) else {
+        guard WorkloadName.isDNSLabel(name) else {
             throw CommandError(
                 "\(name) is not a single label of a-z, 0-9 and -", fix: "specify a host name with --host")
         }

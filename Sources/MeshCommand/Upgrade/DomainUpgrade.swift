@@ -142,18 +142,19 @@ final class DomainUpgrade {
 
     /// Prints a host's upgrade progress until it finishes, and returns its final report.
     private func follow(_ host: String, _ first: UpgradeRequest) throws -> JSON {
-        var (request, heardAt) = (first, MonotonicTime.awakeMilliseconds())
+        var (request, heardAt) = (first, MonotonicTime.millisecondsExcludingSuspend())
         var end: JSON?
         while true {
             try? ask(host, request) { report in
-                heardAt = MonotonicTime.awakeMilliseconds()
+                heardAt = MonotonicTime.millisecondsExcludingSuspend()
                 guard report != .null else { return }
                 request.skip += 1
                 if let line = report["line"].text { try? print("\(host): \(line)") }
                 if report["end"].bool == true { end = report }
             }
             if let end { return end }
-            guard MonotonicTime.awakeMilliseconds() - heardAt < DomainUpgrade.silenceMilliseconds else {
+            guard MonotonicTime.millisecondsExcludingSuspend() - heardAt < DomainUpgrade.silenceMilliseconds
+            else {
                 throw CommandError(
                     "the host stopped responding", fix: "run mesh upgrade --local --plan there")
             }

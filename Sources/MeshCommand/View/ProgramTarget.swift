@@ -75,7 +75,8 @@ extension ProgramTarget {
     /// after `mesh up` returns, and a command such as a migration must not run in it.
     private static func isReplaced(_ local: [Instance], calledBy name: String, _ paths: MeshPaths) -> Bool {
         guard let workload = local.first.flatMap({ try? WorkloadName(argument: $0.workload) }),
-            [workload.name, workload.description].contains(MeshNames.dashed(InstanceName(name).workload)),
+            [workload.name, workload.description].contains(
+                MeshNames.replacingUnderscores(InstanceName(name).workload)),
             let order = StoredOrders.order(PlacementOrder.key(of: workload), .domain, in: paths),
             let placement = order.spec?.placement, placement.home.isEmpty, case .number = placement.count,
             let domain = DomainHosts.running(paths), domain.mayOperate(workload),

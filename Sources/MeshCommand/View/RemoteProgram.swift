@@ -20,7 +20,7 @@ struct RemoteProgram {
 
     /// Runs the program on `target`, and exits this process with the program's exit status.
     static func run(
-        _ kind: HostQuery.Kind, _ order: ProgramOrder, spec: WorkloadSpec? = nil, isInteractive: Bool,
+        _ kind: HostQuery.Kind, _ order: ProgramExecRequest, spec: WorkloadSpec? = nil, isInteractive: Bool,
         offer given: InputOffer? = nil,
         at target: ProgramTarget, _ paths: MeshPaths
     ) throws -> Never {

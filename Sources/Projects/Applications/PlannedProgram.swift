@@ -14,9 +14,9 @@ package struct PlannedProgram: Hashable, Sendable {
     package var directory: String?
     /// The Unix user to run as, if the file specifies one.
     package var user: String?
-    package var restart = WorkloadSpec.Restart.always
+    package var restart = WorkloadSpec.RestartPolicy.always
     package var timeout = Limits.endingDuration
-    package var preparation = Preparation()
+    package var preparation = PreLaunchSetup()
     /// Keys of mesh's own config with their values, in file order.
     package var settings: [Setting] = []
     /// Notes about the lines that mesh can't apply as written.

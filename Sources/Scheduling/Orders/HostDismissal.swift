@@ -21,7 +21,7 @@ package enum HostDismissal: Hashable, Sendable {
         let hasRoot = isManager || roster.standbys.contains { $0.hostKeyID == key }
         let hasLostRoot = !hasRoot && roster.removals.contains { $0.hostKeyID == key }
         // A manager isn't affected by losing its issuer's root, because its own root can certify it again.
-        let isCutOff = !isManager && trust.bundle.isCutOff(issuer)
+        let isCutOff = !isManager && trust.bundle.isVoidedByRootRemoval(issuer)
         guard trust.revoked.contains(key) || hasLostRoot || isCutOff else { return nil }
         self = .removed
     }

@@ -34,7 +34,8 @@ package struct OrderTrust: Hashable, Sendable {
     /// Returns whether the key that signed this order was revoked, or its root was removed.
     package func hasEnded(keyOf bytes: [UInt8]) -> Bool {
         guard let certificate = PlacementOrder.certificate(of: bytes) else { return false }
-        return certificate.revocableKeyIDs.contains(where: revoked.contains) || bundle.isCutOff(certificate)
+        return certificate.revocableKeyIDs.contains(where: revoked.contains)
+            || bundle.isVoidedByRootRemoval(certificate)
     }
 }
 

@@ -14,7 +14,7 @@ package struct PlacedList: Hashable, Sendable {
         package var version: UInt64 = 0
         /// The workload's placement settings. The instance count is 0 while it is stopped.
         @Boxed package var placement = PlacementSettings()
-        package var needs: [Need] = []
+        package var needs: [StartDependency] = []
         /// The workload's named volumes, as `NAMESPACE/NAME`.
         package var volumes: [String] = []
         /// Whether any instance should run.
@@ -65,6 +65,6 @@ extension PlacedList.Work {
         version = try fields.unsigned(3)
         volumes = try fields.texts(4)
         placement = try PlacementSettings(fields.item(5))
-        needs = try fields.array(6).map(Need.init)
+        needs = try fields.array(6).map(StartDependency.init)
     }
 }

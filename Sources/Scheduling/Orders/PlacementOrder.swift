@@ -326,7 +326,7 @@ extension PlacementOrder.Subject {
         case (3, 3):
             let labels = try fields.members(2, "labels", as: \.asText)
             self = try .host(fields.text(0, "host"), duty: fields.text(1, "host"), labels: labels)
-        default: throw fields.refusal()
+        default: throw fields.invalidFieldError()
         }
     }
 }

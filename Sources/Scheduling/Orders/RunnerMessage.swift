@@ -214,7 +214,7 @@ extension RunnerRequest {
         case (40, 1): self = try .orderAfter(fields.text(0, "key"))
         case (41, 1): self = try .placeFormer(fields.bytes(0, "order"))
         case (120, 1): self = try .restart(Slot(fields.item(0)))
-        default: throw fields.refusal()
+        default: throw fields.invalidFieldError()
         }
     }
 }
@@ -248,7 +248,7 @@ extension RunnerAnswer {
         case (8, 1): self = try .placed(PlacedList(fields.item(0)))
         case (9, 1): self = try .revision(fields.unsigned(0, "revision"))
         case (10, 1): self = try .outdated(fields.text(0, "key"))
-        default: throw fields.refusal()
+        default: throw fields.invalidFieldError()
         }
     }
 }
@@ -288,12 +288,12 @@ extension ManagedWorkload {
     fileprivate init(_ item: CBOR) throws(CBORError) {
         let fields = try CBORFields(item, of: "workload")
         try self.init(
-            workload: fields.workload(0), source: fields.text(2, "source"), state: fields.choice(3),
+            workload: fields.workload(0), source: fields.text(2, "source"), state: fields.enumCase(3),
             process: fields.bitPattern(4, "process"),
             duration: MonotonicTime.Duration(nanoseconds: fields.unsigned(5, "span")),
             restarts: fields.unsigned(6, "restarts"), lastEnd: fields.text(7, "last end"))
         if let parts = try? CBORFields(array: fields[8], count: 2) {
-            health = try? Health(state: parts.choice(0), reason: parts.text(1))
+            health = try? Health(state: parts.enumCase(0), reason: parts.text(1))
         }
         if fields.has(10) { number = try fields.integer(10, "number", as: UInt32.self) }
         isPlaced = fields.isTrue(11)

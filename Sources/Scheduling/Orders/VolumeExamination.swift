@@ -39,7 +39,7 @@ package struct VolumeExamination: Hashable, Sendable {
         let data: DataSettings = spec.placement.data
         volumes = spec.dataVolumes
         workload = spec.workload
-        mounts = spec.mounts.filter(\.isRedirected)
+        mounts = spec.mounts.filter(\.isBackedByImplicitVolume)
         epoch = data.epoch
         homeMachine = data.homeMachine
         isCopied = data.copies > 1 || data.takesOver

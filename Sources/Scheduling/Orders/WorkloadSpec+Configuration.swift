@@ -32,7 +32,7 @@ extension WorkloadSpec {
         configuration.placement = PlacementSettings()
         spec.compiled = configuration.encoded()
         spec.hasHTTPPorts = !configuration.httpPorts.isEmpty
-        spec.needsWideSyntax = configuration.needsWideSyntax
+        spec.needsWideSyntax = configuration.needsExtendedHTTPSyntax
         spec.configuration = Array(YAMLText.file(configuration).utf8) + (former?.saltLine ?? [])
         spec.statedLaunchVersion = former?.launchVersion ?? restartHash(original)
         return spec
@@ -42,7 +42,7 @@ extension WorkloadSpec {
     private func restartHash(_ configuration: WorkloadConfiguration) -> UInt64 {
         var fixed = configuration
         let plain = WorkloadConfiguration(workload: configuration.workload)
-        for key in ConfigurationKey.all where !key.needsStart && key.name != "names" {
+        for key in ConfigurationKey.all where !key.requiresRestart && key.name != "names" {
             key.copy(plain, &fixed)
         }
         var launch = WorkloadSpec(
@@ -52,8 +52,8 @@ extension WorkloadSpec {
         launch.files = files
         launch.environment += configuration.httpProgramPorts.sorted().map { "\($0)/http" }
         launch.environment += projectDirectories.map(\.digest)
-        launch.environment += isProcessOne ? [MeshPaths.processOneName] : []
-        if let first = statement(ofInstance: 0, on: "host") {
+        launch.environment += runsAsProcessOne ? [MeshPaths.processOneName] : []
+        if let first = addressInfo(ofInstance: 0, on: "host") {
             launch.environment.append(first.encoded.hex)
         }
         return launch.version(turn: schedule.isSet ? 1 : 0)

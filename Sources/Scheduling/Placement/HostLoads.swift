@@ -6,11 +6,11 @@ import Workloads
 
 struct HostLoads {
     private struct Load {
-        var reserved = PlacementSettings.Reserve()
+        var reserved = PlacementSettings.ResourceRequest()
         /// The estimated load, in which an instance that reserves nothing still counts for a small amount.
-        var assumed = PlacementSettings.Reserve()
+        var assumed = PlacementSettings.ResourceRequest()
 
-        mutating func add(_ reserve: PlacementSettings.Reserve) {
+        mutating func add(_ reserve: PlacementSettings.ResourceRequest) {
             reserved.memory += reserve.memory
             reserved.processors += reserve.processors
             assumed.memory += max(reserve.memory, Limits.assumedMemory)
@@ -34,7 +34,7 @@ struct HostLoads {
     }
 
     private mutating func add(_ spec: PlacedSpec?, on host: String) {
-        loads[host, default: Load()].add(spec?.placement.reserve ?? PlacementSettings.Reserve())
+        loads[host, default: Load()].add(spec?.placement.reserve ?? PlacementSettings.ResourceRequest())
     }
 
     /// Counts each host's assignments and reservations of the workload.
@@ -62,7 +62,7 @@ struct HostLoads {
     }
 
     func hasRoom(on host: HostStatus, for spec: PlacedSpec) -> Bool {
-        let used = loads[host.host]?.reserved ?? PlacementSettings.Reserve()
+        let used = loads[host.host]?.reserved ?? PlacementSettings.ResourceRequest()
         let need = spec.placement.reserve
         return (need.memory == 0 || used.memory + need.memory <= host.capacity.memory)
             && (need.processors == 0 || used.processors + need.processors <= host.capacity.processors)

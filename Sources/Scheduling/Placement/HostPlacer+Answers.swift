@@ -11,7 +11,7 @@ package struct HostAnswer: Hashable, Sendable {
         case duty(HostStatus.Duty)
         /// The workload must not run twice, and is bound to the named home host.
         case home(String)
-        case condition(PlacementSettings.Condition)
+        case condition(PlacementSettings.HostConstraint)
         case volume(String, on: [String])
     }
 

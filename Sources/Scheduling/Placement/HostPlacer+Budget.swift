@@ -21,7 +21,7 @@ extension HostPlacer {
         let slots = slots(with: spec)
         let missing = slots.count { slot in !holders(of: slot).contains { isReady(slot, on: $0) } }
         return Budget(
-            spared: budget.spared(of: UInt64(slots.count)), missing: UInt64(missing),
+            spared: budget.maximumUnavailable(of: UInt64(slots.count)), missing: UInt64(missing),
             total: UInt64(slots.count))
     }
 
@@ -89,7 +89,7 @@ extension HostPlacer {
 /// A disruption that waits until enough other instances are ready.
 package struct BudgetWait: Hashable, Sendable {
     package let slot: Slot
-    package let rule: InstanceBudget
+    package let rule: AvailabilityBudget
     package let total: UInt64
     package let ready: UInt64
     /// Whether the budget allows no disruption even if all instances are ready.

@@ -80,7 +80,7 @@ extension HostPlacer {
     }
 }
 
-extension InstanceRange {
+extension AutoscalingRange {
     /// Formats an instance count for display, such as `3 instances (min 2, max 10): …`.
     package func wording(of count: UInt64, _ reason: String) -> String {
         "\(count) instance\(count == 1 ? "" : "s") (min \(least), max \(most)): \(reason)"

@@ -11,7 +11,7 @@ import Workloads
 extension HostPlacer {
     /// Returns whether a dependency's condition is met. `byNewest` ignores outdated instances, as the `completed` condition
     /// always does.
-    package func isMet(_ need: Need, byNewest: Bool = false) -> Bool {
+    package func isMet(_ need: StartDependency, byNewest: Bool = false) -> Bool {
         guard let needed = specs[need.workload], !needed.isRemoved else {
             return facts.metNeeds.contains(need)
         }
@@ -26,7 +26,7 @@ extension HostPlacer {
 
     /// Whether a dependency allows a first start. An outdated instance is about to stop, so it counts only if
     /// its update has failed.
-    func isMetForFirstStart(_ need: Need) -> Bool {
+    func isMetForFirstStart(_ need: StartDependency) -> Bool {
         guard !isMet(need, byNewest: true) else { return true }
         guard isMet(need), let needed = specs[need.workload] else { return false }
         return isRefused(need.workload, isClaimed: true)
@@ -36,7 +36,7 @@ extension HostPlacer {
     }
 
     /// Returns the first dependency that blocks a restart or an update.
-    func awaitedNeed(of spec: PlacedSpec, byNewest: Bool = false) -> Need? {
+    func awaitedNeed(of spec: PlacedSpec, byNewest: Bool = false) -> StartDependency? {
         spec.needs.first { !isMet($0, byNewest: byNewest) && !isLost($0.workload) }
     }
 

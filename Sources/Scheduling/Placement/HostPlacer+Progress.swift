@@ -21,7 +21,7 @@ package enum WaitReason: Hashable, Sendable {
         case instance(PlacedInstance?, isStuck: Bool)
     }
 
-    case need(Need, Needed)
+    case need(StartDependency, Needed)
     /// An instance of the new version has yet to prove stable.
     case trial(PlacedInstance, hasFailed: Bool)
     case budget(BudgetWait)
@@ -191,7 +191,7 @@ extension HostPlacer {
     {
         guard !spec.needs.isEmpty else { return nil }
         let all = instances(of: spec)
-        let need: Need?
+        let need: StartDependency?
         if all.count < max(1, Int(spec.count)) {
             need = spec.needs.first { !isMetForFirstStart($0) }
         } else if all.contains(where: { $0.claim.version != spec.version }) {
@@ -202,7 +202,7 @@ extension HostPlacer {
         return need.map { .need($0, state(of: $0, in: scope, before: before.union([spec.workload]))) }
     }
 
-    package func state(of need: Need, in scope: OrderScope, before: Set<WorkloadName> = [])
+    package func state(of need: StartDependency, in scope: OrderScope, before: Set<WorkloadName> = [])
         -> WaitReason.Needed
     {
         guard let needed = specs[need.workload], !needed.isRemoved else { return .unknown }

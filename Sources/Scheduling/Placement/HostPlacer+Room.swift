@@ -33,8 +33,8 @@ extension HostPlacer {
     }
 
     /// The resources that all assignments of this host reserve.
-    package var reserved: PlacementSettings.Reserve {
-        var sum = PlacementSettings.Reserve()
+    package var reserved: PlacementSettings.ResourceRequest {
+        var sum = PlacementSettings.ResourceRequest()
         for slot in hostStatus.assignments.keys {
             guard let reserve = specs[slot.workload]?.placement.reserve else { continue }
             sum.memory += reserve.memory

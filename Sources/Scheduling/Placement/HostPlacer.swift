@@ -31,7 +31,7 @@ package struct HostPlacer: Sendable {
     /// The local host's current state, as input to `decide`.
     package struct Facts: Sendable {
         package var duty = HostStatus.Duty.open
-        package var capacity = PlacementSettings.Reserve()
+        package var capacity = PlacementSettings.ResourceRequest()
         package var labels: [String: String] = [:]
         package var volumes: Set<String> = []
         package var details = HostStatus.Details()
@@ -40,7 +40,7 @@ package struct HostPlacer: Sendable {
         /// The reason why the host can't run each of certain workloads, regardless of capacity.
         package var obstacles: [WorkloadName: String] = [:]
         /// Dependencies satisfied by workloads that this placer doesn't manage.
-        package var metNeeds: Set<Need> = []
+        package var metNeeds: Set<StartDependency> = []
         /// Workloads whose newest images aren't here yet.
         package var unprepared: Set<WorkloadName> = []
         /// Workloads whose local instances write to named or anonymous volumes. Updates and pressure never

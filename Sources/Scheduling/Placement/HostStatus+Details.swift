@@ -52,7 +52,7 @@ extension HostStatus {
         /// The feature level from which a host can list and stop one-off runs.
         package static let runsGeneration: UInt64 = 3
         /// The feature level from which a host's sidecars mark forwarded outside clients, and read
-        /// `WorkloadConfiguration.needsWideSyntax`.
+        /// `WorkloadConfiguration.needsExtendedHTTPSyntax`.
         package static let originsGeneration: UInt64 = 4
         package static let currentGeneration: UInt64 = originsGeneration
 

@@ -107,7 +107,7 @@ package struct HostStatus: Hashable, Sendable {
     package var begun: UInt64
     package var number: UInt64 = 0
     package var duty = Duty.open
-    package var capacity = PlacementSettings.Reserve()
+    package var capacity = PlacementSettings.ResourceRequest()
     package var labels: [String: String] = [:]
     /// The named volumes stored on the host, as `NAMESPACE/NAME`.
     package var volumes: Set<String> = []
@@ -127,7 +127,7 @@ package struct HostStatus: Hashable, Sendable {
     func isLater(than other: HostStatus) -> Bool { (begun, number) > (other.begun, other.number) }
 
     /// Returns whether the host's name or labels meet a placement condition.
-    package func meets(_ condition: PlacementSettings.Condition) -> Bool {
+    package func meets(_ condition: PlacementSettings.HostConstraint) -> Bool {
         var value = condition.label == "host" ? host : labels[condition.label]
         // Treat `zone` and Kubernetes' names for it as aliases of one label.
         if value == nil, Zone.labels.contains(condition.label) {
@@ -196,7 +196,7 @@ extension HostStatus {
         return fields.encoded()
     }
 
-    package init(canonical bytes: [UInt8]) throws(VersionedFields.Refusal) {
+    package init(canonical bytes: [UInt8]) throws(VersionedFields.DecodingFailure) {
         let fields = try VersionedFields(
             canonical: bytes, of: "host status", keys: Key.host...Key.refusals,
             later: Details.keys.union([Key.counts, Key.setbacks])
@@ -237,7 +237,7 @@ extension HostStatus {
             let row = try CBORFields(array: item, of: "counts")
             counts[try row.workload(0)] = try Count(number: row.unsigned(2), reason: row.text(3))
         }
-        setbacks = fields.understood(Key.setbacks, as: Setback.init)
+        setbacks = fields.parsableElements(Key.setbacks, as: Setback.init)
         details = try Details(fields)
     }
 }

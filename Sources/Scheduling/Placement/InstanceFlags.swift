@@ -36,7 +36,7 @@ package struct InstanceFlags: OptionSet, Hashable, Sendable {
         }
     }
 
-    func meets(_ condition: Need.Condition) -> Bool {
+    func meets(_ condition: StartDependency.Condition) -> Bool {
         switch condition {
         case .started: contains(.started)
         case .healthy: contains(.healthy)

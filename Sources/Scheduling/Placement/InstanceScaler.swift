@@ -43,7 +43,7 @@ package struct InstanceScaler: Sendable {
     /// Updates the instance count, if a decision is due. `usages` has an element for each desired instance, which is nil if it
     /// has no measurement.
     package mutating func decide(
-        _ usages: [Usage?], _ range: InstanceRange, _ reserve: PlacementSettings.Reserve,
+        _ usages: [Usage?], _ range: AutoscalingRange, _ reserve: PlacementSettings.ResourceRequest,
         at now: MonotonicTime
     ) {
         guard next <= now else { return }
@@ -63,7 +63,7 @@ package struct InstanceScaler: Sendable {
         settle(range.clamped(most.wanted), range, at: now)
     }
 
-    private mutating func settle(_ wanted: UInt64, _ range: InstanceRange, at now: MonotonicTime) {
+    private mutating func settle(_ wanted: UInt64, _ range: AutoscalingRange, at now: MonotonicTime) {
         found.append((now, wanted))
         let longest = max(range.upAfter ?? .seconds(0), range.downAfter ?? .seconds(0))
         found.removeAll { now - $0.time > longest && $0.time != now }
@@ -88,7 +88,7 @@ private struct Measure {
     let reason: String
 
     /// Computes the instance count that this resource needs. Returns nil if it has no target, or no instance has a measurement.
-    init?(_ name: String, _ aim: InstanceRange.Amount?, _ reserve: UInt64, _ usages: [UInt64?]) {
+    init?(_ name: String, _ aim: AutoscalingRange.UsageTarget?, _ reserve: UInt64, _ usages: [UInt64?]) {
         let aimed: UInt64
         switch aim {
         case nil: return nil

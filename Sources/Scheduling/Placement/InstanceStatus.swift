@@ -62,7 +62,7 @@ package struct InstanceStatus: Hashable, Sendable {
             let fields = try CBORFields(array: item)
             let slot = try Slot(fields.item(0))
             row = try ManagedWorkload(
-                workload: slot.workload, source: "", state: fields.choice(1), process: 0,
+                workload: slot.workload, source: "", state: fields.enumCase(1), process: 0,
                 duration: .seconds(0),
                 restarts: fields.unsigned(3), lastEnd: fields.text(4))
             time = try fields.wallTime(2)

@@ -12,7 +12,7 @@ package struct PlacedSpec: Hashable, Sendable {
     package var placement: PlacementSettings
     /// The workload's named volumes, as `NAMESPACE/NAME`.
     package var volumes: Set<String> = []
-    package var needs: [Need] = []
+    package var needs: [StartDependency] = []
     /// The current desired count of an autoscaled workload.
     var scaled: UInt64?
     /// Whether the workload was explicitly removed. A spec that is merely missing stops no instance.

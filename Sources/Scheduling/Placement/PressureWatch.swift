@@ -26,7 +26,7 @@ package struct HostPressure: Hashable, Sendable {
     /// Decodes a pressure report. Returns nil if this release can't read it.
     init?(_ item: CBOR) {
         guard let fields = try? CBORFields(array: item, atLeast: 2) else { return nil }
-        try? self.init(fields.choice(0), isAcute: fields.isTrue(1))
+        try? self.init(fields.enumCase(0), isAcute: fields.isTrue(1))
     }
 }
 

@@ -37,7 +37,7 @@ final class HostAgent {
     /// The running jobs. Each pidfd becomes readable when its process exits.
     private var jobs: [pid_t: (key: AgentJob.Key, pidfd: Int32)] = [:]
     private var watch: RevisionWatch?
-    private var backoff = LookPace(at: MonotonicTime.awakeMilliseconds())
+    private var backoff = LookPace(at: MonotonicTime.millisecondsExcludingSuspend())
     private var connections: Set<pid_t> = []
     private let slots = RequestSlots()
     private var volumes = VolumeJobs(.current())
@@ -61,7 +61,9 @@ final class HostAgent {
             let sources: [Int32] =
                 descriptors + [caller.requests, watch?.descriptor ?? -1] + jobs.values.map(\.pidfd)
             var polled = sources.map(Poll.Source.input)
-            Poll.wait(for: &polled, milliseconds: max(0, nextReconcileAt - MonotonicTime.awakeMilliseconds()))
+            Poll.wait(
+                for: &polled,
+                milliseconds: max(0, nextReconcileAt - MonotonicTime.millisecondsExcludingSuspend()))
             guard !polled[1].isReady else {
                 throw CommandError("mesh/agent-\(host) exited", fix: "it will be restarted")
             }
@@ -69,11 +71,11 @@ final class HostAgent {
             if polled[0].isReady { accept() }
             if polled[2].isReady { caller.serveRequest() }
             if polled[3].isReady, watch?.waitForChange(milliseconds: 0) == true {
-                backoff.noteChange(at: MonotonicTime.awakeMilliseconds())
+                backoff.noteChange(at: MonotonicTime.millisecondsExcludingSuspend())
             }
             nextReconcileAt = min(nextReconcileAt, nextReconcileTime(after: reconciledAt))
-            guard MonotonicTime.awakeMilliseconds() >= nextReconcileAt else { continue }
-            (reconciledAt, scheduledAt) = (MonotonicTime.awakeMilliseconds(), .current())
+            guard MonotonicTime.millisecondsExcludingSuspend() >= nextReconcileAt else { continue }
+            (reconciledAt, scheduledAt) = (MonotonicTime.millisecondsExcludingSuspend(), .current())
             if watch?.isOpen != true { watch = RevisionWatch(paths) }
             _ = socket?.launch.drainStandardError()
             caller.releaseIfStale()
@@ -150,7 +152,7 @@ final class HostAgent {
             close(pidfd)
             schedule.end(key, hasSucceeded: status == 0, at: .current())
             // Finishing a volume job may make another job due.
-            if case .volume = key { backoff.noteChange(at: MonotonicTime.awakeMilliseconds()) }
+            if case .volume = key { backoff.noteChange(at: MonotonicTime.millisecondsExcludingSuspend()) }
         }
     }
 

@@ -8,7 +8,7 @@ package struct HomeGroup {
     package private(set) var members: [WorkloadName] = []
     /// The members' volumes, as `NAMESPACE/NAME`.
     package private(set) var volumes: [String] = []
-    private(set) var conditions: [PlacementSettings.Condition] = []
+    private(set) var conditions: [PlacementSettings.HostConstraint] = []
     /// The hosts to which mounts that can't move are fixed.
     private(set) var fixedHosts: Set<String> = []
     private var hasRedirectedMounts: Bool = false
@@ -22,8 +22,8 @@ package struct HomeGroup {
         volumes = Set(specs.flatMap(\.volumes)).sorted()
         conditions = specs.flatMap(\.placement.conditions)
         let mounts: [Mount] = specs.flatMap(\.mounts)
-        fixedHosts = Set(mounts.filter(\.isFixed).compactMap(\.origin?.host)).subtracting([""])
-        hasRedirectedMounts = mounts.contains(where: \.isRedirected)
+        fixedHosts = Set(mounts.filter(\.pinsWorkloadToHost).compactMap(\.origin?.host)).subtracting([""])
+        hasRedirectedMounts = mounts.contains(where: \.isBackedByImplicitVolume)
     }
 
     /// Returns whether the host satisfies the placement conditions of all members.

@@ -236,7 +236,7 @@ package struct LossForecast {
     private mutating func inheritFromNeeds() {
         var down = Set(lines.filter(\.outcome.isDown).map(\.workload))
         var rest: [PlacedList.Work] = before.list.works.filter { $0.isWanted && !$0.needs.isEmpty }
-        while let (index, need) = rest.indices.lazy.compactMap({ index -> (Int, Need)? in
+        while let (index, need) = rest.indices.lazy.compactMap({ index -> (Int, StartDependency)? in
             rest[index].needs.first { $0.condition != .completed && down.contains($0.workload) }.map {
                 (index, $0)
             }

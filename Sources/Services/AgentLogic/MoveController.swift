@@ -132,7 +132,10 @@ package struct MoveController {
 extension VolumeGroup {
     /// Returns the hosts that a drain tries, best first, or nil if a disruption budget allows no instance to be missing.
     package func drainTargets(_ view: VolumeView) -> [String]? {
-        guard !members.contains(where: { !$0.isStopped && $0.spec.placement.budget?.spared(of: 1) == 0 })
+        guard
+            !members.contains(where: {
+                !$0.isStopped && $0.spec.placement.budget?.maximumUnavailable(of: 1) == 0
+            })
         else { return nil }
         return candidates(among: view.hosts).filter { view.status(of: $0)?.duty == .open }
     }

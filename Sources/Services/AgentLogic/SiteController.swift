@@ -91,7 +91,7 @@ package struct SiteController {
         let known = Set(loaded.map(\.id))
         let fresh: [SitePlan.Route] = (plan.routes + plan.closures).filter { !known.contains($0.id) }
         let withdrawn: [SitePlan.Route] = loaded.filter { former in
-            !former.site.isClosed
+            !former.site.deniesAllClients
                 && former.site.names.contains { name in
                     let stays: Bool = plan.byName[name, default: []].contains {
                         $0.call == former.call && $0.site.claim(as: name) == former.site.claim(as: name)

@@ -92,7 +92,7 @@ package struct SitePlan {
         var uses: [UInt16: (isSecure: Bool, workload: WorkloadName)] = [:]
         var calls: Set<WorkloadConfiguration.Call> = []
         // The older claim wins. Claims of equal age stay in their original order.
-        let aged = all.filter { mayServe($0.workload) && !$0.site.isClosed }.flatMap(\.byAge)
+        let aged = all.filter { mayServe($0.workload) && !$0.site.deniesAllClients }.flatMap(\.byAge)
         for var route in aged.sorted(by: { $0.time < $1.time }).map(\.route) {
             let wanted =
                 [(route.site.httpPort, false)] + (route.isPlain ? [] : [(route.site.httpsPort, true)])
@@ -119,7 +119,7 @@ package struct SitePlan {
             for name in route.site.names { byName[name, default: []].append(route) }
             if !route.site.names.isEmpty { routes.append(route) }
         }
-        closures = all.filter(\.site.isGuarded).compactMap(closure)
+        closures = all.filter(\.site.hasAccessControl).compactMap(closure)
     }
 
     /// Returns the plan without the routes that have these IDs. Their addresses stay reserved, and those with access restrictions
@@ -132,18 +132,20 @@ package struct SitePlan {
         for route in plan.routes {
             for name in route.site.names { plan.byName[name, default: []].append(route) }
         }
-        plan.closures += routes.filter { ids.contains($0.id) && $0.site.isGuarded }.compactMap(plan.closure)
+        plan.closures += routes.filter { ids.contains($0.id) && $0.site.hasAccessControl }.compactMap(
+            plan.closure)
         return plan
     }
 
     /// Returns a route that responds with 403 for those names of `route` that it doesn't serve, except where another workload
     /// serves exactly the same address.
     private func closure(of route: Route) -> Route? {
-        var closure = Route(workload: route.workload, scope: route.scope, site: route.site.closed)
+        var closure = Route(workload: route.workload, scope: route.scope, site: route.site.denyingAllClients)
         closure.site.names.removeAll { name in
             (byName[name] ?? []).contains { other in
                 other.site.claim(as: name) == route.site.claim(as: name)
-                    && (other.workload != route.workload || other.site.isGuarded && !route.site.isClosed)
+                    && (other.workload != route.workload
+                        || other.site.hasAccessControl && !route.site.deniesAllClients)
             }
         }
         return closure.site.names.isEmpty ? nil : closure
@@ -176,7 +178,7 @@ package struct SitePlan {
             ))
     }
 
-    package func issuer(of name: String) -> Site.Issuer {
+    package func issuer(of name: String) -> Site.CertificateSource {
         byName[name]?.first?.site.issuer(of: name) ?? .none
     }
 

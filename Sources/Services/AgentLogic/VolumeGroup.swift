@@ -29,7 +29,7 @@ package struct VolumeGroup {
     package var dataVolumes: [String] { Set(members.flatMap(\.spec.dataVolumes)).sorted() }
     package var mounts: [Mount] { members.flatMap(\.spec.mounts) }
     /// A mount that can't move, and so keeps the group on its home host.
-    package var fixedMount: Mount? { mounts.first(where: \.isFixed) }
+    package var fixedMount: Mount? { mounts.first(where: \.pinsWorkloadToHost) }
     package var namespace: String { members[0].spec.workload.namespace }
     package var workloads: [String] { members.map(\.spec.workload.description) }
     package var title: String { workloads.joined(separator: ", ") }
@@ -87,7 +87,7 @@ package struct VolumeGroup {
     /// Returns whether the host's release supports storing the group's data.
     package func isUnderstood(by host: HostStatus) -> Bool {
         host.details.copiesVolumes
-            && (host.details.lineages != nil || !mounts.contains(where: \.isRedirected))
+            && (host.details.lineages != nil || !mounts.contains(where: \.isBackedByImplicitVolume))
             && (host.details.generation >= HostStatus.Details.projectsGeneration || !hasSeveralParts)
     }
 

@@ -24,7 +24,7 @@ package struct VolumeSplit: Equatable, Sendable {
         }
         // Ignore generated volumes, because mesh writes the same content into them on each host.
         return users.filter { volume, homes in
-            homes.count > 1 && !GeneratedVolume.isName(String(volume.drop { $0 != "/" }.dropFirst()))
+            homes.count > 1 && !GeneratedVolume.isGeneratedName(String(volume.drop { $0 != "/" }.dropFirst()))
         }
         .map { VolumeSplit(volume: $0.key, users: $0.value) }.sorted { $0.volume < $1.volume }
     }

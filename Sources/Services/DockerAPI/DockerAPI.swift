@@ -147,7 +147,7 @@ package struct DockerAPI {
     private static var engine: JSON {
         let facts: JSON = .object([
             "ApiVersion": .text(version), "MinAPIVersion": .text("1.12"), "Os": .text("linux"),
-            "Arch": .text(ImageProcessor.own),
+            "Arch": .text(ImageArchitecture.own),
         ])
         return facts.adding([
             "Version": .text(Release.version), "Platform": .object(["Name": .text("mesh")]),

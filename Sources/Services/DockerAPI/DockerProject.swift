@@ -21,8 +21,8 @@ struct DockerProject {
     /// Returns the containers, waiting for a runner that is restarting. If the runner doesn't receive the domain's state in time,
     /// only this host's containers are returned.
     func awaitedContainers() throws(CommandError) -> [DockerContainer] {
-        let start = MonotonicTime.awakeMilliseconds()
-        while case let waited = MonotonicTime.awakeMilliseconds() - start, waited < 15_000 {
+        let start = MonotonicTime.millisecondsExcludingSuspend()
+        while case let waited = MonotonicTime.millisecondsExcludingSuspend() - start, waited < 15_000 {
             if let found = try? containers(needsDomain: waited < 5_000) { return found }
             usleep(100_000)
         }
@@ -153,9 +153,9 @@ struct DockerProject {
             return container
         }
         if let addresses, !container.address.isEmpty,
-            let own = spec.statement(ofInstance: container.slot.number, on: container.host ?? ownHost)
+            let own = spec.addressInfo(ofInstance: container.slot.number, on: container.host ?? ownHost)
         {
-            let address: UInt32 = VirtualAddresses.preferred(
+            let address: UInt32 = VirtualAddresses.preferredAddress(
                 name, instance: own.tag, domain: addresses.domain, in: addresses.range)
             container.address = "\(IPAddress(v4: address))"
         }

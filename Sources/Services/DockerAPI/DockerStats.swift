@@ -40,7 +40,7 @@ struct DockerStats {
     /// - Parameter age: the maximum age of a cached reading from another host, in milliseconds.
     private func read(within age: Int) -> Reading {
         var reading = Reading(
-            time: WallTime.currentSeconds(), milliseconds: MonotonicTime.awakeMilliseconds())
+            time: WallTime.currentSeconds(), milliseconds: MonotonicTime.millisecondsExcludingSuspend())
         if let host = container.host, container.state == .running {
             let found = others.programs(of: container.slot.workload, on: host, within: age)
             reading.milliseconds = found.milliseconds

@@ -47,7 +47,7 @@ struct DomainUsage {
     private func answer(about namespace: String, within age: Int) -> JSON {
         last.update { bytes in
             if let known = JSON(parsing: bytes),
-                MonotonicTime.awakeMilliseconds() - (known["at"].integer ?? 0) < age
+                MonotonicTime.millisecondsExcludingSuspend() - (known["at"].integer ?? 0) < age
             {
                 return known
             }
@@ -56,7 +56,7 @@ struct DomainUsage {
                 $0["workload"].text?.hasPrefix(namespace + "/") == true
             }
             let answer: JSON = .object([
-                "at": .number(MonotonicTime.awakeMilliseconds()), "instances": .list(own),
+                "at": .number(MonotonicTime.millisecondsExcludingSuspend()), "instances": .list(own),
             ])
             bytes = Array(answer.description.utf8)
             return answer

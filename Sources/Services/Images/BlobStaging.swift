@@ -53,8 +53,8 @@ struct BlobStaging {
     /// is safe because a layer gets its name only when it is complete.
     private func keepDownloadedLayers() {
         // Skip names with a dot, which are unpacked trees and converted layouts.
-        for copy in FileBytes.names(in: paths.comingImagesDirectory) where !copy.contains(".") {
-            let directory = "\(paths.comingImagesDirectory)/\(copy)/blobs/sha256"
+        for copy in FileBytes.names(in: paths.incomingImagesDirectory) where !copy.contains(".") {
+            let directory = "\(paths.incomingImagesDirectory)/\(copy)/blobs/sha256"
             for name in layers(in: directory) { link("\(directory)/\(name)", "\(shared)/\(name)") }
         }
     }

@@ -170,7 +170,7 @@ package struct HostCall {
     private func ask(_ request: BlobRequest) throws(CommandError) -> (
         connection: Int32, head: HTTPMessageHead.Parts
     ) {
-        let deadline = MonotonicTime.awakeMilliseconds() + 10_000
+        let deadline = MonotonicTime.millisecondsExcludingSuspend() + 10_000
         repeat {
             if let connection = Socket.connected(to: path, isBlocking: true) {
                 Socket.setReceiveTimeout(milliseconds: 30_000, on: connection)
@@ -181,7 +181,7 @@ package struct HostCall {
                 close(connection)
             }
             usleep(250_000)
-        } while MonotonicTime.awakeMilliseconds() < deadline
+        } while MonotonicTime.millisecondsExcludingSuspend() < deadline
         throw CommandError("the host is not responding", fix: "see mesh ps --wide")
     }
 

@@ -60,7 +60,7 @@ package struct ImageDocument {
     ///
     /// - Parameter original: the image's configuration before it was converted to OCI, if it was converted.
     func stored(as name: ImageName, original: JSON) -> StoredImage {
-        var stored = StoredImage(name: name.full, digest: digest)
+        var stored = StoredImage(name: name.fullName, digest: digest)
         let config = configuration["config"]
         func texts(_ value: JSON) -> [String] {
             value.list.compactMap(\.text).filter { !$0.utf8.contains(0) }

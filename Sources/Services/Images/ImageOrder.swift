@@ -40,7 +40,8 @@ extension ImageStore {
         if let pinned = image(name, digest: digest) { return pinned }
         let origin: ImageOrigin? = origin(of: digest, named: name)
         var failure = CommandError("no other host is reachable", fix: "see mesh hosts")
-        if origin?.hasOtherImage(for: ImageProcessor.own) != true, let domain = DomainImages(digest, paths) {
+        if origin?.hasOtherImage(for: ImageArchitecture.own) != true, let domain = DomainImages(digest, paths)
+        {
             var source = ImageSource(of: name)
             source.domain = domain
             do { return try bring(source, as: name) } catch { failure = error }
@@ -57,7 +58,7 @@ extension ImageStore {
     /// Returns the image's registry origin from the stored orders, which have it even on hosts that got the image from another host.
     package func origin(of digest: String, named name: ImageName) -> ImageOrigin? {
         StoredOrders.versions(in: paths).lazy.filter { $0.images[name] == digest }.compactMap {
-            $0.imageOrigins[name.full]
+            $0.imageOrigins[name.fullName]
         }.first
     }
 }

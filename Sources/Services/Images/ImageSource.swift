@@ -30,9 +30,9 @@ package struct ImageSource {
     package init(of name: ImageName, index: String? = nil) {
         reference =
             "docker://" + (index.map { "\(name.registry)/\(name.repository)@\($0)" } ?? name.reference)
-        title = name.familiar
+        title = name.shortName
         registry = name.registry
-        isLocal = name.isLocal
+        isLocal = name.hasLocalRegistry
     }
 
     package init(reference: String, title: String) {
@@ -47,9 +47,9 @@ package struct ImageSource {
     /// - Returns: nil unless the source is a registry that has the image in a format with stable digests.
     mutating func resolve(_ name: ImageName) throws(CommandError) -> (index: String, platforms: [String])? {
         guard domain == nil, registry != nil else { return nil }
-        let deadline: Int = MonotonicTime.awakeMilliseconds() + timeout * 1_000
+        let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + timeout * 1_000
         let run: ToolRun = try skopeo(["inspect", "--raw", "--retry-times", "2", reference]) {
-            MonotonicTime.awakeMilliseconds() > deadline
+            MonotonicTime.millisecondsExcludingSuspend() > deadline
         }
         guard run.hasSucceeded else { throw ImageToolErrors.failure(run.errorOutput, self) }
         guard let document = JSON(parsing: run.output), document["schemaVersion"].integer == 2 else {
@@ -57,14 +57,14 @@ package struct ImageSource {
         }
         let index: String = "sha256:" + SHA256.hash(run.output).hex
         let images: [JSON] = document["manifests"].list.filter { $0["platform"]["os"].text == "linux" }
-        let own: [String] = images.filter { $0["platform"]["architecture"].text == ImageProcessor.own }
+        let own: [String] = images.filter { $0["platform"]["architecture"].text == ImageArchitecture.own }
             .compactMap { $0["digest"].text }
         // If the architecture has several variants, reference the index and let skopeo choose.
         reference =
             ImageSource(of: name, index: own.count == 1 && ImageName.isDigest(own[0]) ? own[0] : index)
             .reference
         let platforms = Set(
-            images.compactMap { $0["platform"]["architecture"].text }.filter(WorkloadName.isLabel))
+            images.compactMap { $0["platform"]["architecture"].text }.filter(WorkloadName.isDNSLabel))
         return (index, Array(platforms.sorted().prefix(32)))
     }
 
@@ -88,7 +88,8 @@ package struct ImageSource {
         var isGivenUp: Bool = false
         // Override the architecture, because skopeo defaults to the one that it was built for, while mesh uses the kernel's.
         let run = try ToolRun.run(
-            ImageSource.toolPrefix + ["skopeo", "--override-arch", ImageProcessor.own] + policy + subcommand,
+            ImageSource.toolPrefix + ["skopeo", "--override-arch", ImageArchitecture.own] + policy
+                + subcommand,
             isShown: isShown
         ) {
             isGivenUp = registry != nil && hasStalled()
@@ -108,16 +109,16 @@ package struct ImageSource {
         let isShown = isatty(STDERR_FILENO) == 1
         if isShown { Notices.send("\(title)\n") }
         var last = ""
-        var since = MonotonicTime.awakeMilliseconds()
+        var since = MonotonicTime.millisecondsExcludingSuspend()
         let words: [String] =
             ["copy", "--retry-times", "2"] + options + [reference, "oci:\(layout):image"]
         let run: ToolRun = try skopeo(words, optionPrefix: "src-", isShown: isShown) {
             let now = ImageSource.progress(in: layout)
             if now != last {
                 last = now
-                since = MonotonicTime.awakeMilliseconds()
+                since = MonotonicTime.millisecondsExcludingSuspend()
             }
-            return MonotonicTime.awakeMilliseconds() - since > timeout * 1_000
+            return MonotonicTime.millisecondsExcludingSuspend() - since > timeout * 1_000
         }
         guard run.hasSucceeded else { throw ImageToolErrors.failure(run.errorOutput, self) }
     }
@@ -152,9 +153,9 @@ package struct ImageSource {
     /// Returns the image's configuration before skopeo converts it to OCI, which drops the health check. Returns null if there is none.
     func originalConfiguration() throws(CommandError) -> JSON {
         guard domain == nil else { return .null }
-        let deadline: Int = MonotonicTime.awakeMilliseconds() + timeout * 1_000
+        let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + timeout * 1_000
         let run: ToolRun = try skopeo(["inspect", "--config", "--raw", reference]) {
-            MonotonicTime.awakeMilliseconds() > deadline
+            MonotonicTime.millisecondsExcludingSuspend() > deadline
         }
         // Throw if a registry rejects this request, because the image would otherwise silently lose its health check.
         guard run.hasSucceeded || registry == nil else {

@@ -58,7 +58,7 @@ extension ImageStore {
         {
             return (
                 digest,
-                standing.imageOrigins[name.full] ?? (image.index.isEmpty ? nil : ImageOrigin(of: image))
+                standing.imageOrigins[name.fullName] ?? (image.index.isEmpty ? nil : ImageOrigin(of: image))
             )
         }
         guard image.index.isEmpty else { return (image.digest, ImageOrigin(of: image)) }
@@ -91,9 +91,9 @@ extension ImageStore {
 
 extension WorkloadSpec {
     fileprivate func isSameVersion(_ image: StoredImage, as name: ImageName) -> Bool {
-        !image.index.isEmpty && imageOrigins[name.full]?.index == image.index
+        !image.index.isEmpty && imageOrigins[name.fullName]?.index == image.index
     }
 
     /// The health check, if it comes from the image and not from the file.
-    package var healthOfImage: HealthCheck? { typed?.health == nil ? health : nil }
+    package var healthOfImage: HealthCheck? { decodedConfiguration?.health == nil ? health : nil }
 }

@@ -59,7 +59,7 @@ package struct ImageStore {
     /// Returns this host's image for the registry version with the index digest `index`.
     package func image(_ name: ImageName, index: String) -> StoredImage? {
         (images() + images(in: paths.pinnedImagesDirectory)).first {
-            $0.name == name.full && $0.index == index && !index.isEmpty
+            $0.name == name.fullName && $0.index == index && !index.isEmpty
                 && FileStatus(paths.imageTree($0)) != nil
         }
     }
@@ -97,7 +97,8 @@ package struct ImageStore {
         try paths.makeImageDirectories()
         let lock = try lock(LOCK_SH)
         defer { close(lock) }
-        let layout = "\(paths.comingImagesDirectory)/\(getpid())-\(MonotonicTime.awakeMilliseconds())"
+        let layout =
+            "\(paths.incomingImagesDirectory)/\(getpid())-\(MonotonicTime.millisecondsExcludingSuspend())"
         let tree = layout + ".tree"
         defer { _ = try? UserNamespaceRun.removeTrees([layout, tree, layout + ".gzip", tree + ".link"]) }
         try PrivateDirectory.make(layout, in: paths)
@@ -114,11 +115,11 @@ package struct ImageStore {
             try source.copy(into: layout)
         }
         let document = try ImageDocument(in: layout)
-        guard document.system == "linux", ImageProcessor.runs(document.architecture) else {
+        guard document.system == "linux", ImageArchitecture.canRun(document.architecture) else {
             throw CommandError(
                 "\(source.title) is for \(document.system) on \(document.architecture), and this host is linux on "
-                    + ImageProcessor.own,
-                fix: "choose an image for \(ImageProcessor.own), or install qemu-user-static")
+                    + ImageArchitecture.own,
+                fix: "choose an image for \(ImageArchitecture.own), or install qemu-user-static")
         }
         var stored = document.stored(as: name, original: try source.originalConfiguration())
         stored.arrived = UInt64(WallTime.currentSeconds()) * 1_000
@@ -273,8 +274,8 @@ package struct ImageStore {
         defer { if lock >= 0 { close(lock) } }
         guard lock >= 0 else { return }
         let known = images() + prunePinned()
-        var over = FileBytes.names(in: paths.comingImagesDirectory).map {
-            "\(paths.comingImagesDirectory)/\($0)"
+        var over = FileBytes.names(in: paths.incomingImagesDirectory).map {
+            "\(paths.incomingImagesDirectory)/\($0)"
         }
         let trees = Set(known.map(paths.imageTree))
         for name in FileBytes.names(in: paths.imageTreesDirectory) {
@@ -352,5 +353,5 @@ package struct ImageStore {
 
 extension StoredImage {
     /// The image's name in its familiar short form, for display.
-    package var title: String { (try? ImageName(parsing: name))?.familiar ?? name }
+    package var title: String { (try? ImageName(parsing: name))?.shortName ?? name }
 }

@@ -88,12 +88,12 @@ extension RegistryLogin {
     /// Queries one of Docker's credential helpers. A helper that waits for a passphrase is killed after 30 s.
     private static func ask(_ helper: String?, for server: String) -> RegistryLogin? {
         guard let helper, !helper.isEmpty, !helper.contains("/") else { return nil }
-        let deadline: Int = MonotonicTime.awakeMilliseconds() + 30_000
+        let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + 30_000
         let input = ToolRun.Pipe(STDIN_FILENO) { _ = FileBytes.write(Array(server.utf8), to: $0) }
         guard
             let run = try? ToolRun.run(
                 ["docker-credential-\(helper)", "get"], through: input,
-                hasStalled: { MonotonicTime.awakeMilliseconds() > deadline }),
+                hasStalled: { MonotonicTime.millisecondsExcludingSuspend() > deadline }),
             run.hasSucceeded, let answer = JSON(parsing: run.output), let user = answer["Username"].text,
             let secret = answer["Secret"].text
         else { return nil }

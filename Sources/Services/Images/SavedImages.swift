@@ -21,7 +21,7 @@ package struct SavedImages {
     /// - Parameter path: `-` for standard input.
     package init(_ path: String, _ store: ImageStore) throws(CommandError) {
         try store.paths.makeImageDirectories()
-        link = "\(store.paths.comingImagesDirectory)/\(getpid()).saved"
+        link = "\(store.paths.incomingImagesDirectory)/\(getpid()).saved"
         do throws(CommandError) {
             if path == "-" { try SavedImages.spool(to: link) } else { try SavedImages.link(link, to: path) }
             let title = path == "-" ? "standard input" : path

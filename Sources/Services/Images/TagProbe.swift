@@ -31,7 +31,7 @@ package enum TagProbe {
             } ?? []
         let host: String = name.registry == "docker.io" ? "registry-1.docker.io" : name.registry
         let address: String =
-            "\(name.isLocal ? "http" : "https")://\(host)/v2/\(name.repository)/manifests/\(tag)"
+            "\(name.hasLocalRegistry ? "http" : "https")://\(host)/v2/\(name.repository)/manifests/\(tag)"
         func head(_ fields: [String]) -> HTTPMessageHead? {
             let bytes: [UInt8]? = curl(
                 ["--head", address], fields + ["Accept: \(types.joined(separator: ", "))"])
@@ -65,7 +65,7 @@ package enum TagProbe {
         }
         // Require HTTPS for a remote token service, so that the password isn't sent in the clear.
         guard let realm = value("realm"),
-            realm.hasPrefix("https://") || name.isLocal && realm.hasPrefix("http://")
+            realm.hasPrefix("https://") || name.hasLocalRegistry && realm.hasPrefix("http://")
         else { return nil }
         let query: [String] =
             ["scope=repository:\(name.repository):pull"] + (value("service").map { ["service=\($0)"] } ?? [])

@@ -51,7 +51,7 @@ package final class SiteAgent {
         ScratchDirectory.sweep(paths)
         var (seen, nextCheckAt, plansAt) = ([[Int]](), 0, 0)
         while true {
-            let now = MonotonicTime.awakeMilliseconds()
+            let now = MonotonicTime.millisecondsExcludingSuspend()
             changes.watch([store.directory] + OrderScope.allCases.map(paths.ordersDirectory))
             let hasEnded = [peers.reap(at: now), renewal.reap(at: now)].contains(true)
             let stamps = [orderPaths.flatMap(SiteStore.stamp), SiteStore.stamp(store.directory)]
@@ -71,7 +71,9 @@ package final class SiteAgent {
                 nextCheckAt = now + pause
             }
             let isBusy: Bool = peers.isBusy || renewal.isBusy || server.isStarting
-            if changes.wait(milliseconds: isBusy ? 50 : nextCheckAt - MonotonicTime.awakeMilliseconds()) {
+            if changes.wait(
+                milliseconds: isBusy ? 50 : nextCheckAt - MonotonicTime.millisecondsExcludingSuspend())
+            {
                 nextCheckAt = min(nextCheckAt, now + SiteAgent.lookMilliseconds)
             }
         }

@@ -12,7 +12,7 @@ struct SiteChanges {
     /// The polling interval if the kernel or the runner can't report changes.
     private static let blindMilliseconds = 250
 
-    private(set) var pace = LookPace(at: MonotonicTime.awakeMilliseconds())
+    private(set) var pace = LookPace(at: MonotonicTime.millisecondsExcludingSuspend())
     private let paths: MeshPaths
     private var revisions: RevisionWatch
     private let files: ChangeSignal? = ChangeSignal()
@@ -40,7 +40,7 @@ struct SiteChanges {
         usleep(50_000)
         revisions.waitForChange(milliseconds: 0)
         files?.clear()
-        pace.noteChange(at: MonotonicTime.awakeMilliseconds())
+        pace.noteChange(at: MonotonicTime.millisecondsExcludingSuspend())
         return true
     }
 }

@@ -141,7 +141,7 @@ package struct SiteReport {
     ///
     /// - Parameter grace: the milliseconds for which a problem is treated as transient.
     package mutating func wait(grace: Int, timeout: Int, for isChosen: (Row) -> Bool) throws -> [Row] {
-        let begin = MonotonicTime.awakeMilliseconds()
+        let begin = MonotonicTime.millisecondsExcludingSuspend()
         var stamps: [[Int]] = []
         while true {
             let present = OrderScope.allCases.map { SiteStore.stamp(runner.paths.ordersDirectory($0)) }
@@ -156,7 +156,7 @@ package struct SiteReport {
             }
             status = SiteStatus(runner.paths)
             let chosen = rows.filter(isChosen)
-            let waited = MonotonicTime.awakeMilliseconds() - begin
+            let waited = MonotonicTime.millisecondsExcludingSuspend() - begin
             let isOver = chosen.allSatisfy {
                 $0.state != .waiting && ($0.state.problem == nil || waited > grace)
             }
@@ -200,9 +200,11 @@ package struct SiteReport {
         findings += report.plan.conflicts.map {
             .bad("sites", "\($0.workload): \($0.failure.what)", fix: $0.failure.fix)
         }
-        for name in Set(report.plan.routes.filter(\.site.isGuarded).map(\.workload)).sorted() {
+        for name in Set(report.plan.routes.filter(\.site.hasAccessControl).map(\.workload)).sorted() {
             guard let spec = StoredOrders.spec(of: name, in: paths) else { continue }
-            findings += spec.siteBypasses(among: spec.published + (spec.typed?.publish ?? [])).map {
+            findings += spec.accessControlBypassErrors(
+                among: spec.published + (spec.decodedConfiguration?.publish ?? [])
+            ).map {
                 .note("sites", $0.what, fix: $0.fix)
             }
         }

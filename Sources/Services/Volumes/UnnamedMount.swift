@@ -54,7 +54,7 @@ package enum UnnamedMount: Hashable {
 extension ForecastReport {
     package init(_ paths: MeshPaths) throws {
         try self.init(paths) { spec in
-            spec.typed.map { UnnamedMount.all(of: $0, spec, paths).map(\.wording) } ?? []
+            spec.decodedConfiguration.map { UnnamedMount.all(of: $0, spec, paths).map(\.wording) } ?? []
         }
     }
 }

@@ -138,7 +138,7 @@ final class AdminServer {
             var read = try WorkloadConfiguration(canonical: body)
             (read.isBeside, read.metricsPort) = (driver.isBeside, driver.core.configuration.metricsPort)
             if read.isBeside { BesideMode.addCallAddresses(to: &read) }
-            new = driver.isGateway ? read.withoutRelay : read
+            new = driver.isGateway ? read.withoutRelayProgram : read
         } catch {
             return .text(400, "request body is not a configuration in canonical form: \(error)")
         }
@@ -166,7 +166,7 @@ final class AdminServer {
             driver.files.saveConfiguration(new)
             driver.logger.info("configuration reloaded: \(changed.joined(separator: ", "))")
             if new.isBeside {
-                for line in BesideMode.callAddresses(of: new) { driver.logger.notice("\(line)") }
+                for line in BesideMode.describeCallAddresses(of: new) { driver.logger.notice("\(line)") }
             }
         }
         return .json { $0.member("changed", strings: changed) }
@@ -209,7 +209,7 @@ extension WorkloadConfiguration {
         json.member("workload", workload.name)
         json.member("namespace", workload.namespace)
         json.member("named", isNamed)
-        json.member("version", statedVersion)
+        json.member("version", effectiveVersion)
         json.member("command", strings: command)
         json.member("user", user.spelling)
         json.member("serves", array: serves) { writer, port in

@@ -50,7 +50,7 @@ struct IdentityHandler {
     }
 
     private func writeRenewal(of credential: Credential, at now: Now, to json: inout JSONWriter) {
-        let next = max(credential.life.renewal(at: now.wall), now.wall)
+        let next = max(credential.lifetime.renewalTime(at: now.wall), now.wall)
         json.member("valid_until", credential.validUntil.rfc3339)
         json.member("next_renewal", next.rfc3339)
         json.member("renewals", driver.counters.renewals)
@@ -72,7 +72,7 @@ struct IdentityHandler {
         // A root is never renewed; a rotation replaces it.
         guard certificate.kind != .root else { return }
         json.member("life_used_percent", life.percentUsed(at: now))
-        json.member("overdue", life.isAlarming(at: now))
+        json.member("overdue", life.isRenewalOverdue(at: now))
     }
 
     private static func write(

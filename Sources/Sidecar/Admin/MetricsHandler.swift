@@ -360,7 +360,7 @@ struct MetricsHandler {
             "1 if a certificate has passed 66% of its lifetime without renewal."
         ) { family in
             for one in chain where one.kind != .root {
-                let isOverdue = CertificateLifetime(of: one).isAlarming(at: now)
+                let isOverdue = CertificateLifetime(of: one).isRenewalOverdue(at: now)
                 family.sample([("certificate", "\(one.kind)")], isOverdue ? 1 : 0)
             }
         }

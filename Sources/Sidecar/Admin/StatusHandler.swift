@@ -67,7 +67,7 @@ struct StatusHandler {
         json.member("workload", driver.workload.description)
         json.member("instance", driver.launch.instance.description)
         json.member("incarnation", driver.launch.incarnation)
-        json.member("version", driver.core.configuration.statedVersion)
+        json.member("version", driver.core.configuration.effectiveVersion)
         json.member("datapath", driver.isBeside ? "beside" : driver.network?.datapath.rawValue)
         if driver.isBeside {
             json.member("unprotected", strings: BesideMode.unprotected)

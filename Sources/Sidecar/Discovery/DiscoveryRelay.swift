@@ -32,7 +32,7 @@ final class DiscoveryRelay {
 
     private struct Membership: Hashable {
         var network: Network
-        var group: DiscoveryGroup
+        var group: MulticastDiscoveryGroup
     }
 
     private unowned let driver: Driver
@@ -75,16 +75,17 @@ final class DiscoveryRelay {
     // MARK: Relaying from the workload
 
     private func sent(_ datagram: DiscoveryDatagram) {
-        guard let group = DiscoveryGroup(datagram.destination), driver.core.mayLeave else { return }
+        guard let group = MulticastDiscoveryGroup(datagram.destination), driver.core.mayLeave else { return }
         if let last, last.datagram == datagram, now - last.time < DiscoveryRelay.twinDuration { return }
         last = (datagram, now)
-        let isSearch = group.isAnsweredDirectly(datagram.data, fromPort: datagram.source.port)
+        let isSearch = group.expectsUnicastReply(datagram.data, fromPort: datagram.source.port)
         guard isSearch || !isRecent(arrivals[datagram.data.hashValue]), outward.take(at: now) else { return }
         let search = isSearch ? search(of: datagram.source) : nil
         for (membership, member) in members where membership.group == group {
             guard let socket = isSearch ? search : member else { return }
             let data = group.rewritten(
-                group.askingGroup(datagram.data), own: own, as: membership.network.addresses.address)
+                group.requestingMulticastAnswers(datagram.data), own: own,
+                as: membership.network.addresses.address)
             echoes[DiscoveryRelay.hash(data, Socket.localEndpoint(of: socket.descriptor)?.port)] = now
             _ = mesh_send_multicast_by(socket.descriptor, membership.network.device, group == .mdns ? 255 : 2)
             Socket.sendDatagram(data, by: socket.descriptor, to: group.endpoint)
@@ -116,8 +117,8 @@ final class DiscoveryRelay {
         let isEcho =
             sender.address == addresses.address && isRecent(echoes[DiscoveryRelay.hash(data, sender.port)])
         guard !isEcho, inward.take(at: now) else { return }
-        let data = group.askingGroup(data)
-        if group.isAnsweredDirectly(data, fromPort: sender.port) {
+        let data = group.requestingMulticastAnswers(data)
+        if group.expectsUnicastReply(data, fromPort: sender.port) {
             guard let socket = standIn(for: sender, as: membership),
                 let local = Socket.localEndpoint(of: socket.descriptor)
             else { return }
@@ -128,7 +129,7 @@ final class DiscoveryRelay {
         // Deliver on both of the workload's devices, because the program may have joined the multicast group on either.
         let veth: Int32? =
             driver.network?.datapath == .veth
-            ? WorkloadDevice.indexes.last { mesh_send_multicast_by(raw, $0, 255) == 0 } : nil
+            ? WorkloadInterface.indexes.last { mesh_send_multicast_by(raw, $0, 255) == 0 } : nil
         for case let device? in [0, veth] {
             _ = mesh_send_multicast_by(raw, device, 255)
             deliver(DiscoveryDatagram(source: sender, destination: group.endpoint, data: data))
@@ -181,7 +182,7 @@ final class DiscoveryRelay {
     /// Updates the multicast memberships to match the host's networks, and drops expired entries. Runs every five seconds.
     private func review() {
         let wanted = DiscoveryRelay.networks().flatMap { network in
-            DiscoveryGroup.allCases.map { Membership(network: network, group: $0) }
+            MulticastDiscoveryGroup.allCases.map { Membership(network: network, group: $0) }
         }
         for membership in members.keys where !wanted.contains(membership) {
             members.removeValue(forKey: membership)?.close()

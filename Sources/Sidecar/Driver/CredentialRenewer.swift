@@ -68,7 +68,7 @@ final class CredentialRenewer {
             subject: .workload(driver.workload), isNamed: configuration.isNamed,
             instance: driver.launch.instance,
             staticKey: staticKey.publicKey, signingKey: signingKey.publicKey,
-            workloadVersion: configuration.statedVersion,
+            workloadVersion: configuration.effectiveVersion,
             configurationHash: SHA256.hash(configuration.encoded()), joins: joins,
             serves: configuration.isServer,
             executableDigest: driver.launch.executableDigest,

@@ -229,7 +229,7 @@ final class DatagramRouter: DatagramOwner {
 
     private func hasRoomForAssociation() -> Bool {
         guard associations.count >= Limits.associationsMaximum else { return true }
-        let evicted: [any Association] = eviction.choose(
+        let evicted: [any Association] = eviction.selectVictims(
             among: associations.compactMap { driver.router.flows[$0] as? any Association }.map {
                 ($0, $0.lastUse)
             },

@@ -115,9 +115,9 @@ final class Driver {
             file: FileBytes.read(directory + "/" + LaunchRanges.fileName, limit: Limits.smallFileBytesMaximum)
         )
         core.statement = FileBytes.read(
-            directory + "/" + InstanceStatement.fileName, limit: Limits.smallFileBytesMaximum
+            directory + "/" + InstanceAddressInfo.fileName, limit: Limits.smallFileBytesMaximum
         )
-        .flatMap { InstanceStatement(parsing: $0) }
+        .flatMap { InstanceAddressInfo(parsing: $0) }
         core.searchDomains = SearchDomains.read(
             FileBytes.read(directory + "/resolv.conf", limit: Limits.smallFileBytesMaximum) ?? [],
             host: FileBytes.read("/proc/sys/kernel/hostname", limit: Limits.smallFileBytesMaximum) ?? [])
@@ -315,7 +315,7 @@ final class Driver {
             "\(workload) ready \(network.map { "on \($0.datapath.rawValue)" } ?? (isBeside ? "beside its program" : "without a program"))"
         )
         if isBeside {
-            for line in BesideMode.callAddresses(of: core.configuration) { logger.notice("\(line)") }
+            for line in BesideMode.describeCallAddresses(of: core.configuration) { logger.notice("\(line)") }
             logger.notice("not protected with --beside: \(BesideMode.unprotected.joined(separator: "; "))")
         }
         if SecretMemory.pages.unlocked > 0 {

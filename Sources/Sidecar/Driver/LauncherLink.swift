@@ -15,7 +15,7 @@ final class LauncherLink {
     /// The PID of the process that created the launcher's socket, or 0 if unknown. Unlike the parent PID, it doesn't change when
     /// the launcher exits.
     static var processID: Int32 {
-        Socket.peer(of: Sidecar.launcherSocket)?.process ?? 0
+        Socket.peerCredentials(of: Sidecar.launcherSocket)?.process ?? 0
     }
 
     func send(_ message: SidecarMessage, _ descriptors: [Int32] = []) {

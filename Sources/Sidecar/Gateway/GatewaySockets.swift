@@ -21,7 +21,7 @@ final class GatewaySockets {
 
     /// Returns the socket for a `publish` entry, or -1 if it isn't open.
     func socket(of line: Publication) -> Int32 {
-        open.first { $0.line.hasSocket(of: line) }?.descriptor ?? -1
+        open.first { $0.line.sharesSocket(of: line) }?.descriptor ?? -1
     }
 
     /// Stops requesting sockets, and rejects late responses.
@@ -31,14 +31,14 @@ final class GatewaySockets {
     }
 
     /// Returns the errno of the last attempt to open the entry's socket, or nil if it is open or hasn't been tried.
-    func failure(of line: Publication) -> Int32? { failed.first { $0.line.hasSocket(of: line) }?.code }
+    func failure(of line: Publication) -> Int32? { failed.first { $0.line.sharesSocket(of: line) }?.code }
 
     /// Requests the missing sockets for the `publish` entries in `lines`.
     ///
     /// - Returns: the sockets that are no longer needed, which the caller must close.
     func reconcile(with lines: [Publication]) -> [Int32] {
         guard lines != self.lines else { return [] }
-        func isUnused(_ line: Publication) -> Bool { !lines.contains(where: line.hasSocket) }
+        func isUnused(_ line: Publication) -> Bool { !lines.contains(where: line.sharesSocket) }
         let unused = open.filter { isUnused($0.line) }.map(\.descriptor)
         open.removeAll { isUnused($0.line) }
         failed.removeAll { isUnused($0.line) }
@@ -64,12 +64,12 @@ final class GatewaySockets {
 
     /// Stores the launcher's response for a `publish` entry, and returns whether the entry now has a new socket.
     func store(_ socket: Int32?, for line: Publication, failure: Int32) -> Bool {
-        guard lines.contains(where: line.hasSocket), self.socket(of: line) < 0 else {
+        guard lines.contains(where: line.sharesSocket), self.socket(of: line) < 0 else {
             if let socket { Glibc.close(socket) }
             return false
         }
         let before = self.failure(of: line)
-        failed.removeAll { $0.line.hasSocket(of: line) }
+        failed.removeAll { $0.line.sharesSocket(of: line) }
         guard let socket else {
             failed.append((line, failure))
             if before != failure {

@@ -65,7 +65,7 @@ final class PortPublisher {
             self.portProxy = portProxy
             let sockets: [Int32] = lines.map { line in
                 guard !isClosed else {
-                    return closedPorts.first { $0.line.hasSocket(of: line) }?.socket ?? -1
+                    return closedPorts.first { $0.line.sharesSocket(of: line) }?.socket ?? -1
                 }
                 return requestsPorts ? gatewaySockets.socket(of: line) : publishedSocket(for: line)
             }
@@ -182,7 +182,7 @@ final class PortPublisher {
                     "clients",
                     UInt64(
                         seen.count { $0.rule == entry.decision.rule }
-                            + clients.values.count { $0.line.hasSocket(of: publication) }))
+                            + clients.values.count { $0.line.sharesSocket(of: publication) }))
             }
         }
         json.member("stand_ins", array: substitutes) { writer, pair in

@@ -110,7 +110,7 @@ final class HTTPLink: StreamLink {
 }
 
 /// A stream's number with a cheap hash, because every frame needs a lookup.
-struct HTTPStreamKey: CountedName {
+struct HTTPStreamKey: SequentialIdentifier {
     let number: UInt64
 
     init(_ stream: UInt32) { number = UInt64(stream) }

@@ -83,10 +83,10 @@ extension HTTPCommand {
             self = try .inspect(
                 HTTPOrigin(fields.item(0)), caller: fields.integer(1), program: fields.integer(2))
         case 3: self = try .sync(measuresBacklog: fields.bool(0))
-        case 4: self = try .route(fields.integer(0), fields.unlessNull(1, as: RequestRoute.init))
+        case 4: self = try .route(fields.integer(0), fields.optionalValue(1, as: RequestRoute.init))
         case 5: self = try .balance(fields.integer(0), route: fields.integer(1))
         case 6: self = try .opened(fields.integer(0), LinkID(number: fields.unsigned(1)))
-        default: throw fields.refusal()
+        default: throw fields.invalidFieldError()
         }
     }
 }
@@ -152,7 +152,7 @@ extension HTTPReport {
                 connection: fields[0] == .null ? nil : fields.integer(0),
                 request: fields.text(1, maximum: maximum),
                 reason: fields.text(2, maximum: maximum))
-        default: throw fields.refusal()
+        default: throw fields.invalidFieldError()
         }
     }
 }
@@ -181,7 +181,7 @@ extension RequestGrant {
             let row = try CBORFields(array: item, count: 3)
             return try RequestRestriction(
                 isEnforced: row.bool(0), denied: row.array(1).map(RequestRestriction.Rule.init),
-                allowed: row.unlessNull(2, as: RequestRestriction.Rule.init))
+                allowed: row.optionalValue(2, as: RequestRestriction.Rule.init))
         }
         let outsideRules: [RequestRule]? =
             fields[3] == .null ? nil : try fields.texts(3) { try RequestRule(parsing: $0) }

@@ -95,9 +95,9 @@ final class OwnPorts {
     private func lead(_ connection: Int32, from source: Endpoint, to port: UInt16, own: Endpoint) {
         var source = source
         if let number = source.address.v4,
-            MeshRange(containing: own.address.v4 ?? 0).isDialled(IPv4Address(number: number))
+            MeshRange(containing: own.address.v4 ?? 0).isDialableAddress(IPv4Address(number: number))
         {
-            source.address = IPAddress(v4: VirtualAddresses.localHalf(of: number))
+            source.address = IPAddress(v4: VirtualAddresses.loopbackSourceAddress(of: number))
         }
         let addresses = (port == own.port ? [] : [own.address]) + [IPAddress(v4: 0x7F00_0001)]
         let routes =

@@ -22,7 +22,8 @@ final class ProgramSockets {
 
     /// Reports the program's listening ports to the core. Does nothing before the program has started.
     func findPorts() {
-        guard processID != nil, !driver.drainer.isDraining, driver.core.configuration.servesWhatListens else {
+        guard processID != nil, !driver.drainer.isDraining, driver.core.configuration.servesDetectedPorts
+        else {
             return
         }
         do throws(SystemError) {
@@ -34,7 +35,7 @@ final class ProgramSockets {
                     let isLocal = listener.is_loopback != 0
                     // Skip UDP sockets bound to other addresses, which are this sidecar's own delivery sockets.
                     guard let kind = FlowProtocol(rawValue: listener.protocol),
-                        kind == .tcp || isLocal || listener.place.isReached(own: own, twin: twin),
+                        kind == .tcp || isLocal || listener.place.isReachable(own: own, twin: twin),
                         !isLocal || listener.is_connected == 0
                     else { return nil }
                     return ProgramListener(
@@ -83,7 +84,9 @@ final class ProgramSockets {
     }
 
     func probeServedPorts() {
-        for port in driver.core.configuration.servesNamed.sorted() where port.protocol == .tcp { probe(port) }
+        for port in driver.core.configuration.listedServedPorts.sorted() where port.protocol == .tcp {
+            probe(port)
+        }
     }
 
     /// Starts the startup timeout for a `--beside` program, which may already be running or may start once the sidecar is ready.
@@ -96,7 +99,7 @@ final class ProgramSockets {
     func exposedPorts() -> [ServicePort]? {
         guard let listening = try? listeningSockets(hasDatagrams: true) else { return nil }
         let configuration: WorkloadConfiguration = driver.core.configuration
-        return configuration.servesNamed.map(configuration.programPort).filter { port in
+        return configuration.listedServedPorts.map(configuration.programPort).filter { port in
             listening.contains {
                 $0.port == port.port && $0.protocol == port.protocol.rawValue
                     && !$0.endpoint.address.isLoopback
@@ -113,7 +116,7 @@ final class ProgramSockets {
         let twin: IPAddress? =
             driver.isBeside ? .loopbackV6 : place.address.flatMap { driver.core.ipv6Twin(of: $0) }
         return listening.contains {
-            $0.port == place.port && $0.place.isReached(own: place.address, twin: twin)
+            $0.port == place.port && $0.place.isReachable(own: place.address, twin: twin)
         }
     }
 

@@ -53,7 +53,9 @@ struct WorkloadRoutes {
     /// Creates the routes to a `--beside` program, which shares the sidecar's network namespace.
     init(beside port: UInt16, from source: IPAddress) {
         first = [
-            .local(IPAddress(v4: 0x7F00_0001), from: Endpoint(BesideMode.source(for: source), 0), to: port)
+            .local(
+                IPAddress(v4: 0x7F00_0001), from: Endpoint(BesideMode.sourceAddress(for: source), 0), to: port
+            )
         ]
         rest = {
             var route: WorkloadRoute = .local(.loopbackV6, from: Endpoint(.loopbackV6, 0), to: port)

@@ -159,7 +159,7 @@ final class NameService {
             switch error {
             case .drop: return
             case .answer(let id, let code):
-                return send(DNSQuestion.refusal(id: id, code: code), reply)
+                return send(DNSQuestion.errorResponse(id: id, code: code), reply)
             }
         }
         let kind: NameQuestion.Kind =
@@ -214,7 +214,7 @@ final class NameService {
             let message: [UInt8] =
                 response(asker.message) ?? asker.message.answer(code: DNSCode.serverFailure)
             switch asker.reply {
-            case .datagram, .frames: send(asker.message.fitting(message), asker.reply)
+            case .datagram, .frames: send(asker.message.truncatedToFit(message), asker.reply)
             case .stream: send(message, asker.reply)
             }
         }

@@ -30,7 +30,7 @@ final class DialInterceptor {
     func listen(_ address: IPAddress, _ port: ServicePort) {
         // A gateway has no workload network to listen in.
         guard let network = driver.network else { return }
-        if Endpoint(address, port.port) == driver.range.state {
+        if Endpoint(address, port.port) == driver.range.stateEndpoint {
             driver.replica.start()
             return driver.replica.listen()
         }

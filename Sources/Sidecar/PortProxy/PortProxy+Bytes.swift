@@ -17,7 +17,7 @@ extension PortProxy {
         case .awaitingHeader: return receiveHeader(connection)
         case .connecting:
             guard descriptor == connection.pointee.workload else { return }
-            if Socket.failure(of: descriptor) != 0 {
+            if Socket.pendingError(of: descriptor) != 0 {
                 byDescriptor[Int(descriptor)] = nil
                 close(descriptor)
                 connection.pointee.workload = -1

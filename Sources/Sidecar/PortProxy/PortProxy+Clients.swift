@@ -42,7 +42,8 @@ extension PortProxy {
 
     private func hasRoom(_ index: Int) -> Bool {
         let all = listeners.filter { $0.isOpen && $0.isStream }.map { $0.load.count }
-        return PortShares(maximum: connectionsMaximum).hasRoom(own: listeners[index].load.count, all: all)
+        return PortConnectionQuota(maximum: connectionsMaximum).hasRoom(
+            own: listeners[index].load.count, all: all)
     }
 
     /// Pauses accepting on a full listener. New clients wait in the listen backlog until some connections have closed.

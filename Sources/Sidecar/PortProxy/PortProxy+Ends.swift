@@ -13,7 +13,7 @@ extension PortProxy {
         connection.pointee[hasEnded: isClient] = true
         let sink: Int32 = connection.pointee[socket: !isClient]
         guard connection.pointee[hasEnded: !isClient] else {
-            Socket.finish(sink)
+            Socket.shutDownWriting(sink)
             return true
         }
         // Disable the reset, so that closing the socket sends a FIN.

@@ -169,7 +169,7 @@ final class PortProxyDatagrams {
 
     private func makeRoom() -> Bool {
         guard associations.count >= Limits.associationsMaximum else { return true }
-        for association in eviction.choose(
+        for association in eviction.selectVictims(
             among: associations.values.map { ($0, $0.lastUse) }, at: .current())
         {
             end(association, .idle)

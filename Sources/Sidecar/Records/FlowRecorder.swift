@@ -49,7 +49,7 @@ final class FlowRecorder {
         guard wanted != spans?.endpoint else { return }
         spans = wanted.map { endpoint in
             let source = SpanSource(
-                workload: workload, version: configuration.statedVersion, instance: instance)
+                workload: workload, version: configuration.effectiveVersion, instance: instance)
             return SpanExporter(endpoint, source: source, on: loop) { [logger] in logger.warning("\($0)") }
         }
     }

@@ -18,12 +18,12 @@ struct RecordSweeper {
     private let paths: MeshPaths
     private let workload: WorkloadName
     private let instance: String
-    private let bound: RecordBound
+    private let bound: RecordRetention
     @Boxed private var rights: WorkloadConfiguration?
     private var last: MonotonicTime?
 
     init(
-        paths: MeshPaths, workload: WorkloadName, instance: InstanceID, bound: RecordBound,
+        paths: MeshPaths, workload: WorkloadName, instance: InstanceID, bound: RecordRetention,
         rights: WorkloadConfiguration? = nil
     ) {
         self.rights = rights
@@ -59,12 +59,12 @@ struct RecordSweeper {
             }
         }
         var sweep = RecordSweep()
-        var files: [RecordSweep.Series: [String]] = [:]
+        var files: [RecordSweep.InstanceRecords: [String]] = [:]
         for place in places {
             sweep.bounds[place] = bound(of: place)
             for (series, names) in series(of: place) { files[series] = names }
         }
-        let over = sweep.over(Array(files.keys), at: seconds).filter { remove($0, files[$0] ?? []) }
+        let over = sweep.seriesToRemove(Array(files.keys), at: seconds).filter { remove($0, files[$0] ?? []) }
         for place in Set(over.map(\.workload)).subtracting(["\(workload)"]) {
             if RecordSweeper.list("\(root)/\(place)") == ["kept"] { unlink("\(root)/\(place)/kept") }
             if rmdir("\(root)/\(place)") == 0 { unlink(paths.rightsFile(place)) }
@@ -87,7 +87,7 @@ struct RecordSweeper {
     /// Saves this workload's retention limit for other sidecars.
     private func noteBound() {
         let path = "\(root)/\(workload)/kept"
-        guard bound != RecordBound() else {
+        guard bound != RecordRetention() else {
             unlink(path)
             return
         }
@@ -95,19 +95,19 @@ struct RecordSweeper {
         try? FileBytes.replace(path, with: Array(bound.description.utf8), isDurable: false)
     }
 
-    private func bound(of location: String) -> RecordBound? {
+    private func bound(of location: String) -> RecordRetention? {
         guard let bytes = FileBytes.read("\(root)/\(location)/kept", limit: Limits.smallFileBytesMaximum)
         else {
             return nil
         }
-        return try? ConfigurationGrammar.recordBound(String(decoding: bytes, as: UTF8.self))
+        return try? ConfigurationGrammar.recordRetention(String(decoding: bytes, as: UTF8.self))
     }
 
     // MARK: Files
 
     /// Returns the record files of each instance of a workload, newest first.
-    private func series(of location: String) -> [RecordSweep.Series: [String]] {
-        var found: [String: (series: RecordSweep.Series, files: [String])] = [:]
+    private func series(of location: String) -> [RecordSweep.InstanceRecords: [String]] {
+        var found: [String: (series: RecordSweep.InstanceRecords, files: [String])] = [:]
         for name in RecordSweeper.list("\(root)/\(location)").sorted(by: RecordSweeper.isNewer) {
             guard let dot = name.firstIndex(of: "."), name[dot...].hasPrefix(".jsonl"),
                 let status = RecordSweeper.status("\(root)/\(location)/\(name)")
@@ -116,7 +116,7 @@ struct RecordSweeper {
             var entry =
                 found[instance]
                 ?? (
-                    RecordSweep.Series(
+                    RecordSweep.InstanceRecords(
                         workload: location, instance: instance, bytes: 0, modified: 0,
                         isRunning: instance == self.instance
                             || access("\(paths.instancesDirectory)/\(instance.prefix(16))", F_OK) == 0), []
@@ -136,7 +136,7 @@ struct RecordSweeper {
 
     /// Deletes an instance's record files unless they are locked. The newest is deleted first, so that any remainder still has
     /// its original beginning.
-    private func remove(_ series: RecordSweep.Series, _ names: [String]) -> Bool {
+    private func remove(_ series: RecordSweep.InstanceRecords, _ names: [String]) -> Bool {
         let directory = "\(root)/\(series.workload)"
         let file = open("\(directory)/\(series.instance).jsonl", O_RDONLY | O_CLOEXEC)
         defer { if file >= 0 { close(file) } }

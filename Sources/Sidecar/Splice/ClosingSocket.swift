@@ -113,7 +113,7 @@ final class ClosingSocket {
         guard remainder.hasEnd, !isFinished else { return true }
         isFinished = true
         stack?.finish()
-        Socket.finish(socket)
+        Socket.shutDownWriting(socket)
         return true
     }
 

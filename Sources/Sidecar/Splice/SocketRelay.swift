@@ -149,7 +149,7 @@ final class SocketRelay {
         if to.hasEnded, to === callee {
             Socket.resetOnClose(to.descriptor, false)
         } else {
-            Socket.finish(to.descriptor)
+            Socket.shutDownWriting(to.descriptor)
         }
         guard to.hasEnded else { return }
         isMoving = false

@@ -82,7 +82,8 @@ final class LocalReplica {
                 workload: driver.workload.description, path: stateSlot.directory.path,
                 replica: stateSlot.name,
                 group: isStrong ? strong : eventual, otherGroup: isStrong ? eventual : strong,
-                configuration: driver.core.configuration.state, address: driver.range.state.description,
+                configuration: driver.core.configuration.state,
+                address: driver.range.stateEndpoint.description,
                 isStrong: isStrong,
                 founds: founds, isGuest: driver.launch.joins && !driver.identity.isManaged,
                 isWitness: driver.core.configuration.consistency == .witness))
@@ -179,10 +180,10 @@ final class LocalReplica {
         guard let network = driver.network, let state, driver.core.configuration.consistency != .witness
         else { return }
         if network.datapath == .slirp {
-            return driver.tap.listen(driver.range.state.address, MeshRange.statePort)
+            return driver.tap.listen(driver.range.stateEndpoint.address, MeshRange.statePort)
         }
         do {
-            let socket = try driver.dials.meshListeners.open(driver.range.state)
+            let socket = try driver.dials.meshListeners.open(driver.range.stateEndpoint)
             state.listen(socket)
         } catch {
             driver.logger.error("cannot listen on state.mesh: \(error)")

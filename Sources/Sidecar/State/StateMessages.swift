@@ -190,7 +190,8 @@ extension StateSettings {
         let words: [String] = fields.map(line)
         var configuration = WorkloadConfiguration.State()
         configuration.fsync = try valid(WorkloadConfiguration.State.Fsync(rawValue: words[3]))
-        configuration.conditional = try valid(WorkloadConfiguration.State.Conditional(rawValue: words[4]))
+        configuration.conditional = try valid(
+            WorkloadConfiguration.State.ConditionalCommandPolicy(rawValue: words[4]))
         configuration.memory = try number(fields[5])
         configuration.replicas = try number(fields[6])
         self.init(

@@ -8,7 +8,7 @@ extension StateSystem {
     /// A `StateSystem` that uses the real clock, random number generator and process CPU time.
     static var machine: StateSystem {
         var system = StateSystem()
-        system.clock = { MonotonicTime.awake().nanoseconds }
+        system.clock = { MonotonicTime.excludingSuspend().nanoseconds }
         system.processorTime = {
             var usage = rusage()
             getrusage(RUSAGE_SELF.rawValue, &usage)

@@ -91,7 +91,7 @@ extension StackClient {
 
     private func isVirtual(_ tuple: FourTuple) -> Bool {
         settings.datapath == .slirp && tuple.source.address == settings.own
-            && meshRange.isDialled(tuple.destination.address)
+            && meshRange.isDialableAddress(tuple.destination.address)
     }
 
     /// Records a connection query from the stack, evicting the oldest (lowest-numbered) at the limit. Some never lead to a flow,

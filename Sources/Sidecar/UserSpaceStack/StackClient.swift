@@ -171,7 +171,9 @@ package final class StackClient {
     /// Lets the stack accept connections to `endpoint` without querying the delegate, until `withdraw`. Has no effect if there
     /// are too many endpoints.
     package func serve(_ endpoint: Endpoint) {
-        guard let endpoint = IPv4Endpoint(endpoint), meshRange.isDialled(endpoint.address) else { return }
+        guard let endpoint = IPv4Endpoint(endpoint), meshRange.isDialableAddress(endpoint.address) else {
+            return
+        }
         if served.count >= Limits.stackForwardsMaximum { served = served.filter(\.value) }
         guard served.count < Limits.stackForwardsMaximum else { return }
         served[endpoint] = true

@@ -136,7 +136,7 @@ final class TAPNetwork: StackClientDelegate {
         to destination: Endpoint
     ) {
         if destination == driver.range.nameService { return driver.dns.server.serve(flow) }
-        if destination == driver.range.state {
+        if destination == driver.range.stateEndpoint {
             if let state = driver.replica.state {
                 state.adopt(flow, from: source.description)
             } else {
@@ -202,7 +202,7 @@ final class TAPNetwork: StackClientDelegate {
             // On `veth`, connections within the mesh bypass the stack.
             let isCarried =
                 driver.range.contains(destination)
-                ? isSlirp && driver.range.isDialled(destination)
+                ? isSlirp && driver.range.isDialableAddress(destination)
                 : driver.core.ranges.alias?.contains(destination) != true
             guard isCarried, connection.source == driver.core.ownAddress?.v4,
                 connection.source != connection.destination

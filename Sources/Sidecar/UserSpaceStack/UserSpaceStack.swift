@@ -303,7 +303,7 @@ package final class UserSpaceStack {
         case .settle: isSettling = true
         case .disown(let tuple): perform(slirp) { $0.disown(tuple, effects: &$1) }
         case .allowRange(let range, let until):
-            let address = range.addresses.single?.v4.map(IPv4Address.init(number:))
+            let address = range.addresses.singleAddress?.v4.map(IPv4Address.init(number:))
             guard address.map({ mayAllow($0, until) }) ?? true, gate.allow(range, until: until, at: now)
             else { return UserSpaceStack.log("cannot allow egress to \(range)") }
         }

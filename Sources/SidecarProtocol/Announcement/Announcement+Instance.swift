@@ -5,11 +5,11 @@ extension Announcement {
     private static let instanceKey = "instance"
 
     package mutating func mark(tag: InstanceTag?) {
-        extensions[Announcement.instanceKey] = tag.map { InstanceStatement($0).encoded }
+        extensions[Announcement.instanceKey] = tag.map { InstanceAddressInfo($0).encoded }
     }
 
     /// The instance's tag, or nil if the instance uses its workload's shared address.
     package var tag: InstanceTag? {
-        extensions[Announcement.instanceKey].flatMap { InstanceStatement(parsing: $0) }?.tag
+        extensions[Announcement.instanceKey].flatMap { InstanceAddressInfo(parsing: $0) }?.tag
     }
 }

@@ -150,7 +150,7 @@ private struct ConfiguredRules {
     init(_ configuration: WorkloadConfiguration) {
         calls = configuration.calls.enumerated().map { ($1, "calls[\($0)] \($1.spelling)") }
         accepts = configuration.accepts.enumerated().map { ($1, "accepts[\($0)] \($1.from)") }
-        serves = configuration.servesWhatListens ? nil : configuration.servesNamed
+        serves = configuration.servesDetectedPorts ? nil : configuration.listedServedPorts
     }
 }
 

@@ -130,7 +130,7 @@ package struct EgressPolicy: Sendable {
     func grant(for endpoint: Endpoint, at scope: AddressScope = .link) -> Grant? {
         if let grant = grants[EgressRange(endpoint)] { return grant }
         let found = grants.filter { $0.key.contains(endpoint, at: scope) }
-        return found.first { $0.key.addresses.single != nil }?.value
+        return found.first { $0.key.addresses.singleAddress != nil }?.value
             ?? found.values.min { $0.line.spelling < $1.line.spelling }
     }
 

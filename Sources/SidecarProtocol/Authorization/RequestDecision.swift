@@ -29,7 +29,7 @@ package struct RequestGrant: Hashable, Sendable {
         for peer: WorkloadName, isMarkedOutside: Bool = false, at port: ServicePort,
         of configuration: WorkloadConfiguration, restrictions: [RequestRestriction] = []
     ) {
-        let way = WayIn(from: peer, to: configuration.workload, isMarkedOutside: isMarkedOutside)
+        let way = IngressRoute(from: peer, to: configuration.workload, isMarkedOutside: isMarkedOutside)
         self.init(
             caller: "\(way.isOutside ? .outsideClients : peer)",
             rules: configuration.requestRules(for: peer, at: port),
@@ -90,8 +90,8 @@ package struct RequestRestriction: Hashable, Sendable {
     }
 
     fileprivate func refusal(of method: String, _ path: RequestPath) -> RequestRefusal? {
-        guard let readings = denied.isEmpty ? [] : path.looseReadings else { return .ambiguousPath }
-        let isHidden: Bool = !denied.isEmpty && path.hasHiddenSegments
+        guard let readings = denied.isEmpty ? [] : path.lenientInterpretations else { return .ambiguousPath }
+        let isHidden: Bool = !denied.isEmpty && path.hasAmbiguousSegments
         for rule in denied
         where rule.requests.contains(where: {
             $0.denies(method, looseReadings: readings, hasHiddenSegments: isHidden)
@@ -112,7 +112,8 @@ extension Authorizer {
     {
         var restrictions: [RequestRestriction] = []
         if let policy, let standing {
-            let way = WayIn(from: peer.workload, to: configuration.workload, isMarkedOutside: isMarkedOutside)
+            let way = IngressRoute(
+                from: peer.workload, to: configuration.workload, isMarkedOutside: isMarkedOutside)
             // For a workload's own published port, policy rules refer to the program's port instead of the published one.
             let named: ServicePort = way == .ownPort ? configuration.programPort(of: port) : port
             let question: PolicyQuestion = withAliases(.flow(from: peer, to: standing.subject, named))

@@ -11,7 +11,7 @@ extension Announcement {
     private static let channelsKey = "channels"
 
     package mutating func mark(subscribes rules: [ChannelRule], key: DiscoveryKey) {
-        let parts = Set(rules.map(\.firstPart))
+        let parts = Set(rules.map(\.literalPrefix))
         guard !parts.contains(nil), parts.count <= Limits.announcedChannelsMaximum else { return }
         extensions[Announcement.channelsKey] = parts.compactMap { $0 }.map { Announcement.mark($0, key) }
             .sorted { $0.lexicographicallyPrecedes($1) }.flatMap { $0 }
@@ -23,7 +23,7 @@ extension Announcement {
         let parts = Set(
             stride(from: 0, to: mark.count, by: 4).map { Array(mark[$0..<min($0 + 4, mark.count)]) })
         return rules.contains { rule in
-            rule.firstPart.map { parts.contains(Announcement.mark($0, key)) } ?? true
+            rule.literalPrefix.map { parts.contains(Announcement.mark($0, key)) } ?? true
         }
     }
 

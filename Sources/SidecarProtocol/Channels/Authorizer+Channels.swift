@@ -37,7 +37,7 @@ extension Authorizer {
     func mayName(_ channel: [UInt8]?, isPublisher: Bool, with workload: WorkloadName) -> Decision {
         let rules = isPublisher ? configuration.publishes : configuration.subscribes
         let key = isPublisher ? "publishes" : "subscribes"
-        for (index, rule) in rules.enumerated() where rule.covers(workload, own: configuration.workload) {
+        for (index, rule) in rules.enumerated() where rule.applies(workload, own: configuration.workload) {
             if let channel, !GlobPattern(Array(rule.channels.utf8)).matches(channel) { continue }
             return .allow("\(key)[\(index)] \(rule.spelling)")
         }

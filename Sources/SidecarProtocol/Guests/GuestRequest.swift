@@ -76,7 +76,7 @@ extension TrustBundle {
     /// Returns the bundle that a guest derives by applying later manager statements. A takeover by any standby manager is
     /// accepted, because a joining guest can't observe whether the managers were unreachable.
     package func asGuest(taking statements: [ManagerStatement]) -> TrustBundle {
-        let next: TrustBundle? = try? taking(statements) { takeover, roster in
+        let next: TrustBundle? = try? applying(statements) { takeover, roster in
             roster.standbys.contains { $0.subject == takeover.subject }
         }
         return next ?? self
@@ -85,7 +85,7 @@ extension TrustBundle {
     /// Returns whether the certificate was signed by an active root whose manager isn't revoked. The policy revokes a manager
     /// shortly before its root is retired, so that guests have time to get certificates from other managers.
     package func isByCurrentManager(_ certificate: Certificate, revoked: Set<[UInt8]>) -> Bool {
-        isByActiveRoot(certificate)
+        isSignedByActiveRoot(certificate)
             && !roster.managers.contains {
                 $0.subject == certificate.issuerKeyID && revoked.contains($0.hostKeyID)
             }

@@ -51,7 +51,7 @@ package struct GuestTokenReview {
             return .addressesGone
         }
         if !provesManagers(token.terms.bundle) { return .managersChanged }
-        if bundle.roster.forgetsSoon(token.signer) { return .managerRemoved }
+        if bundle.roster.mayForgetRootSoon(token.signer) { return .managerRemoved }
         return token.terms.expiresSoon(at: now) ? .expiresSoon : nil
     }
 

@@ -92,7 +92,7 @@ package struct SharedGuestToken: Hashable, Sendable {
     }
 
     private func isSignerTrusted(_ roster: ManagerRoster) -> Bool {
-        roster.isActive(signer) || roster.keeps(termsID, of: signer)
+        roster.isActive(signer) || roster.stillCertifies(termsID, of: signer)
     }
 
     /// Returns whether the token is active, expired, cancelled, or invalid because its signer was removed.

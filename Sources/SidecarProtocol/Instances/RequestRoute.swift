@@ -71,10 +71,10 @@ extension RequestRoute {
         instances = try fields.list(0) { item in
             let row = try CBORFields(array: item, count: 4)
             return try Instance(
-                link: LinkID(number: row.unsigned(0)), state: row.choice(1), locality: row.choice(2),
+                link: LinkID(number: row.unsigned(0)), state: row.enumCase(1), locality: row.enumCase(2),
                 version: row.text(3))
         }
-        split = try fields.unlessNull(1, as: TrafficSplit.init)
+        split = try fields.optionalValue(1, as: TrafficSplit.init)
         point = try fields.unsigned(2)
     }
 }

@@ -91,7 +91,7 @@ extension HostRegister.Host {
         try self.init(
             name: fields.text(0), key: fields.bytes(1, as: SigningPublicKey.init), names: fields.patterns(2),
             joined: fields.wallTime(3))
-        try fields.require(WorkloadName.isLabel(name))
+        try fields.require(WorkloadName.isDNSLabel(name))
         mayOperate = fields.isTrue(4)
         mayManage = fields.isTrue(5)
     }

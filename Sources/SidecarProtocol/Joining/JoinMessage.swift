@@ -55,7 +55,7 @@ package enum JoinAnswer: Hashable, Sendable {
         case 1:
             let bytes = try fields.bytes(0, "grant", maximum: Limits.trustGrantBytesMaximum)
             let host = try fields.text(1, "host", maximum: Limits.nameBytesMaximum)
-            guard let grant = try? TrustGrant(canonical: bytes), WorkloadName.isLabel(host) else {
+            guard let grant = try? TrustGrant(canonical: bytes), WorkloadName.isDNSLabel(host) else {
                 throw .unexpected(field: "grant or host")
             }
             self = .admitted(grant, by: host, manages: fields.isTrue(2))

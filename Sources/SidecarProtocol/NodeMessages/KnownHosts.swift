@@ -106,7 +106,7 @@ extension KnownHost {
         try self.init(
             name: fields.text(0), issuerKeyID: fields.bytes(1, count: 16), endpoints: fields.endpoints(2),
             version: fields.text(3, maximum: Limits.versionBytesMaximum), at: fields.wallTime(4))
-        try fields.require(WorkloadName.isLabel(name))
+        try fields.require(WorkloadName.isDNSLabel(name))
         lastSeen = try fields.wallTime(5)
         isHere = try fields.bool(6)
         isOwn = try fields.bool(7)

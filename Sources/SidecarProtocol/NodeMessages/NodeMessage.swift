@@ -320,7 +320,7 @@ extension NodeMessage {
             }
             status.internet = fields[12].flatMap(InternetSearchStatus.init)
             let names = fields[13]?.asArray?.prefix(Limits.hostsAllConnected) ?? []
-            status.unlinked = names.compactMap(\.asText).filter { WorkloadName.isLabel($0) }
+            status.unlinked = names.compactMap(\.asText).filter { WorkloadName.isDNSLabel($0) }
             self = .status(status)
         case 6: self = .policy(try PolicyMessage(try fields.item(0, "policy message")))
         case 32...37: self = try NodeMessage.ofHosts(kind, fields)

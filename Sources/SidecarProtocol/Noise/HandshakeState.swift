@@ -197,6 +197,6 @@ extension HandshakeState {
         _ own: X25519KeyPair?, _ theirs: X25519PublicKey?, _ token: HandshakePattern.Token
     ) throws(NoiseError) {
         guard let own, let theirs else { throw .missingKey(token) }
-        do { symmetricState.mixKey(try own.agree(with: theirs)) } catch { throw NoiseError(error) }
+        do { symmetricState.mixKey(try own.sharedSecret(with: theirs)) } catch { throw NoiseError(error) }
     }
 }

@@ -168,7 +168,7 @@ extension PolicyRevocation {
         case 1: subject = .instance(try fields.bytes(1, as: InstanceID.init))
         case 2: subject = .issuer(keyID: try fields.bytes(1))
         case 3: subject = .serial(try fields.unsigned(1))
-        default: throw fields.refusal()
+        default: throw fields.invalidFieldError()
         }
         reason = try fields.text(2)
     }

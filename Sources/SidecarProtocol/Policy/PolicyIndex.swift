@@ -220,8 +220,8 @@ extension PolicyIndex.Condition {
     /// This condition, and all wider conditions that it implies.
     fileprivate var covering: [PolicyIndex.Condition] {
         switch self {
-        case .fromVersion(let version): version.covering.map { .fromVersion($0) }
-        case .toVersion(let version): version.covering.map { .toVersion($0) }
+        case .fromVersion(let version): version.matchingPrefixes.map { .fromVersion($0) }
+        case .toVersion(let version): version.matchingPrefixes.map { .toVersion($0) }
         default: [self]
         }
     }

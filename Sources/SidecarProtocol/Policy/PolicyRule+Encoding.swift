@@ -59,7 +59,7 @@ extension PolicyRule {
             policy: bytes, of: "rule", keys: Key.action...lastKey)
         do throws(CBORError) {
             self.init(
-                try fields.choice(Key.action, "rule's action"),
+                try fields.enumCase(Key.action, "rule's action"),
                 name: try fields.text(Key.name, "rule's name"),
                 from: try Party(fields[Key.from], "from"), to: try Party(fields[Key.to], "to"))
             try readConditions(fields)
@@ -78,7 +78,7 @@ extension PolicyRule {
                 $0.asUnsigned.flatMap(UInt16.init(exactly:))
             }
         }
-        if fields.has(Key.protocol) { self.protocol = try fields.choice(Key.protocol, "rule's protocol") }
+        if fields.has(Key.protocol) { self.protocol = try fields.enumCase(Key.protocol, "rule's protocol") }
         if fields.has(Key.topics) { topics = try fields.texts(Key.topics, "rule's topics") }
         if fields.has(Key.notBefore) {
             window.notBefore = try fields.wallTime(Key.notBefore, "rule's not-before")
@@ -96,7 +96,7 @@ extension PolicyRule {
     var impossibleField: String? {
         if !(1...Limits.policyNameBytesMaximum).contains(name.utf8.count) { return "name" }
         if (ports?.count ?? 0) > Limits.policyPortsMaximum { return "ports" }
-        if let topics, topics.count > Limits.policyListMaximum || !topics.allSatisfy(TopicName.isName) {
+        if let topics, topics.count > Limits.policyListMaximum || !topics.allSatisfy(TopicName.isValidName) {
             return "topics"
         }
         if let channels,
@@ -161,7 +161,7 @@ extension PolicyRule.Party {
     fileprivate var impossibleField: String? {
         if patterns.count > Limits.policyListMaximum { return "patterns" }
         if labels.count > Limits.certificateListMaximum
-            || !labels.allSatisfy({ CertificateContents.isLabel($0.key, $0.value) })
+            || !labels.allSatisfy({ CertificateContents.isValidLabel($0.key, $0.value) })
         {
             return "labels"
         }

@@ -166,7 +166,7 @@ extension PolicyRule {
         if let wanted = self.protocol, wanted != question.port.protocol { return false }
         if let topics, !topics.contains(where: { question.to.topics.contains($0) }) { return false }
         if let channels, !covers(question.channel, by: channels) { return false }
-        if requests != nil, question.channel != nil || question.to.workload.isOfMesh { return false }
+        if requests != nil, question.channel != nil || question.to.workload.isSystemWorkload { return false }
         return from.holds(for: question.from) && to.holds(for: question.to)
     }
 }

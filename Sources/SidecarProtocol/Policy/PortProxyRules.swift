@@ -41,7 +41,7 @@ package struct PortProxyRules: Hashable, Sendable {
     /// list may have changed.
     package func decision(_ line: Publication, client: IPAddress) -> Decision {
         let index = entries.firstIndex {
-            $0.publication.hasSocket(of: line) && $0.publication.callee == line.callee
+            $0.publication.sharesSocket(of: line) && $0.publication.callee == line.callee
                 && $0.publication.target == line.target
         }
         return index.map { decision($0, client: client) } ?? .unpublished
@@ -106,7 +106,7 @@ extension PolicyQuestion {
     ) -> PolicyQuestion {
         var question = PolicyQuestion(from: from, to: to, port: port)
         question.isInspected = isInspected
-        guard from.workload.isOfMesh else { return question }
+        guard from.workload.isSystemWorkload else { return question }
         let outside: PolicySubject = .outside
         if from.workload == .sites {
             // Only deny rules for outside clients apply here, because a rule that allows them at a workload's published ports
@@ -134,7 +134,7 @@ extension PolicyQuestion {
         let port = ServicePort(publication.target, publication.port.protocol)
         var entry = PolicyQuestion(from: outside, to: own, port: port)
         entry.isInspected = port.protocol == .tcp && configuration.httpPort(leadingTo: port.port) != nil
-        guard let way = configuration.way(of: publication) else { return entry }
+        guard let way = configuration.forwardingTarget(of: publication) else { return entry }
         var question = PolicyQuestion(
             from: outside, to: PolicySubject(way.callee), port: ServicePort(way.target, port.protocol))
         // Rules that name a workload's port relay also apply to the gateway that has replaced it.
@@ -150,7 +150,7 @@ extension Authorizer {
     package func mayEnter(_ publication: Publication, _ index: Int, at now: Now) -> Decision {
         guard let standing else { return .deny("no certificate of one's own yet", .expiry) }
         guard now.wall < standing.notAfter else { return .deny("own certificate has ended", .expiry) }
-        let relayed = publication.callee == nil ? configuration.way(of: publication) : nil
+        let relayed = publication.callee == nil ? configuration.forwardingTarget(of: publication) : nil
         let callee = relayed.map { " for \($0.callee):\($0.target)" } ?? ""
         let named = Decision.allow("publish[\(index)] \(publication.spelling)\(callee)")
         guard let question = PolicyQuestion.entry(publication, of: configuration, standing.subject) else {

@@ -93,7 +93,7 @@ extension TrustBundle {
             throw .wrongCertificate
         }
         guard let root = roots.first(where: { $0.signingKey.keyID == certificate.issuerKeyID }),
-            !isCutOff(certificate)
+            !isVoidedByRootRemoval(certificate)
         else {
             throw .unknownRoot(keyID: certificate.issuerKeyID)
         }

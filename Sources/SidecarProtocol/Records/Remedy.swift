@@ -81,7 +81,7 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
     fileprivate init?(
         _ refusal: RequestRefusal, of request: String, from peer: WorkloadName, to callee: WorkloadName
     ) {
-        let way = WayIn(from: peer, to: callee, isMarkedOutside: refusal == .noOutsideRule)
+        let way = IngressRoute(from: peer, to: callee, isMarkedOutside: refusal == .noOutsideRule)
         let caller: String = Remedy.spell(way.isOutside ? .outsideClients : peer, from: callee)
         switch refusal {
         // No advice is needed, because the failure's reason already explains the problem.
@@ -115,7 +115,7 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
         // Suggest `any` for a high UDP port, because the kernel chooses a different one each time.
         let needsAny =
             port.protocol == .udp
-            && (port.port >= Limits.ephemeralPortsBegin || refusal.callee?.servesWhatListens == true)
+            && (port.port >= Limits.ephemeralPortsBegin || refusal.callee?.servesDetectedPorts == true)
         let serve = ("serve", needsAny ? "any" : refusal.served)
         let accept = ("accept", spell(source, from: name))
         guard let callee = refusal.callee else {
@@ -127,7 +127,7 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
             callee.admits(source, to: port, by: $0)
         }
         let isFound =
-            callee.serves.contains(.any) || callee.isInRange(port)
+            callee.serves.contains(.any) || callee.isInServedRange(port)
             || callee.serves.isEmpty && port.protocol == .tcp
         let lines = (isFound || callee.serves.contains(port) ? [] : [serve]) + (isAccepted ? [] : [accept])
         guard lines.isEmpty else { return add(lines, to: name) }
@@ -164,17 +164,19 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
     private static func egress(_ refusal: Refusal) -> String {
         let line = refusal.port == 0 ? "\(refusal.address):443" : refusal.address
         do throws(ConfigurationError) {
-            if let futility = try WorkloadConfiguration.Egress(parsing: line).futility { throw futility }
+            if let futility = try WorkloadConfiguration.Egress(parsing: line).reasonNeverMatches {
+                throw futility
+            }
         } catch {
-            if !WorkloadName.isLabel(MeshNames.dashed(refusal.address)) {
+            if !WorkloadName.isDNSLabel(MeshNames.replacingUnderscores(refusal.address)) {
                 return "no egress rule can allow it; \(error.fix)"
             }
         }
         guard refusal.port == 0 else {
             return "add --egress \(refusal.address), or egress: [\"\(refusal.address)\"] to its file"
         }
-        let name = MeshNames.dashed(refusal.address)
-        if WorkloadName.isLabel(name) {
+        let name = MeshNames.replacingUnderscores(refusal.address)
+        if WorkloadName.isDNSLabel(name) {
             return
                 "add --call \(name) for a workload, or --egress \(refusal.address):443 for an external host"
         }

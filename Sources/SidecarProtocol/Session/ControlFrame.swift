@@ -121,7 +121,7 @@ package enum ControlFrame: Hashable, Sendable {
     /// Whether the sender can accept further socket descriptors from callers.
     case borrows(Bool)
     /// Describes the sender's instance, which has its own virtual address.
-    indirect case instance(InstanceStatement)
+    indirect case instance(InstanceAddressInfo)
     /// The sender delivers a stream whose END has arrived, so its peer needn't wait for the program to read it.
     case finishesStreams
     case goodbye(CloseReason)
@@ -175,7 +175,7 @@ extension ControlFrame {
             case .port: return body.count < 2 ? nil : .port(stream, body.bigEndian(at: 0, as: UInt16.self))
             case .socket: return stream.number == 0 ? .borrows(body.first == 1) : .socket(stream)
             case .account: return FlowAccount(reading: body).map { .account(stream, $0) }
-            case .instance: return InstanceStatement(parsing: body).map { .instance($0) }
+            case .instance: return InstanceAddressInfo(parsing: body).map { .instance($0) }
             case .finishesStreams: return .finishesStreams
             case .goodbye: return .goodbye(try reason(body))
             case .state: return .state(Array(body))

@@ -44,7 +44,7 @@ package enum FrameType: UInt8, Hashable, Sendable {
     case socket = 0x83
     /// The callee sidecar's `FlowAccount` for a stream whose socket was passed to it, sent before it closes the stream.
     case account = 0x84
-    /// The sender's `InstanceStatement`. A peer that doesn't know it sees the sender at its workload's address.
+    /// The sender's `InstanceAddressInfo`. A peer that doesn't know it sees the sender at its workload's address.
     case instance = 0x85
     /// The sender delivers a stream whose END has arrived, even after a RESET or the end of the session.
     case finishesStreams = 0x86

@@ -11,7 +11,7 @@ import Workloads
 struct CrowdTests {
     /// Each host runs one workload.
     private func world(_ hosts: Int, earlier: [Int] = [], seed: UInt64 = 1) throws -> PlacementWorld {
-        var capacity = PlacementSettings.Reserve()
+        var capacity = PlacementSettings.ResourceRequest()
         (capacity.memory, capacity.processors) = (64 << 30, 64_000)
         var world = PlacementWorld(hosts: hosts, seed: seed, capacity: capacity)
         for index in earlier { world.hosts[index].isEarlier = true }

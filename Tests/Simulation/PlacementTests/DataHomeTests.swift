@@ -11,7 +11,7 @@ import Workloads
     private let name = try! WorkloadName(namespace: "shop", name: "db")
 
     private func world(seed: UInt64) -> PlacementWorld {
-        var capacity = PlacementSettings.Reserve()
+        var capacity = PlacementSettings.ResourceRequest()
         capacity.memory = 64 << 30
         capacity.processors = 64_000
         var world = PlacementWorld(hosts: 3, seed: seed, capacity: capacity)

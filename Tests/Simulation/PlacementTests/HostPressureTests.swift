@@ -60,7 +60,7 @@ import Workloads
     }
 
     private func world(_ hosts: Int, seed: UInt64) throws -> PlacementWorld {
-        var capacity = PlacementSettings.Reserve()
+        var capacity = PlacementSettings.ResourceRequest()
         capacity.memory = 64 << 30
         capacity.processors = 64_000
         var world = PlacementWorld(hosts: 1, seed: seed, capacity: capacity)

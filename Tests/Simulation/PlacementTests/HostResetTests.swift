@@ -10,7 +10,7 @@ import Workloads
 @Suite("Hosts that are reset")
 struct HostResetTests {
     private func world(_ hosts: Int, workloads: Int, seed: UInt64) throws -> PlacementWorld {
-        var capacity = PlacementSettings.Reserve()
+        var capacity = PlacementSettings.ResourceRequest()
         capacity.memory = 64 << 30
         capacity.processors = 64_000
         var world = PlacementWorld(hosts: hosts, seed: seed, capacity: capacity)

@@ -10,7 +10,7 @@ import Workloads
 @Suite("Disruption budgets")
 struct InstanceBudgetTests {
     private func world(_ hosts: Int, seed: UInt64) -> PlacementWorld {
-        var capacity = PlacementSettings.Reserve()
+        var capacity = PlacementSettings.ResourceRequest()
         capacity.memory = 64 << 30
         capacity.processors = 64_000
         var world = PlacementWorld(hosts: hosts, seed: seed, capacity: capacity)
@@ -18,9 +18,9 @@ struct InstanceBudgetTests {
         return world
     }
 
-    private func budget(_ texts: String...) throws -> InstanceBudget {
-        var budget: InstanceBudget?
-        for text in texts { try InstanceBudget.read(text, into: &budget) }
+    private func budget(_ texts: String...) throws -> AvailabilityBudget {
+        var budget: AvailabilityBudget?
+        for text in texts { try AvailabilityBudget.read(text, into: &budget) }
         return try #require(budget)
     }
 
@@ -35,11 +35,11 @@ struct InstanceBudgetTests {
 
     @Test("a budget's percentages are rounded up, as in Kubernetes")
     func amounts() throws {
-        #expect(try budget("2").spared(of: 3) == 1)
-        #expect(try budget("50%").spared(of: 3) == 1)
-        #expect(try budget("missing=50%").spared(of: 3) == 2)
-        #expect(try budget("missing=1", "group=db").spared(of: 3) == 1)
-        #expect(try budget("5").spared(of: 3) == 0)
+        #expect(try budget("2").maximumUnavailable(of: 3) == 1)
+        #expect(try budget("50%").maximumUnavailable(of: 3) == 1)
+        #expect(try budget("missing=50%").maximumUnavailable(of: 3) == 2)
+        #expect(try budget("missing=1", "group=db").maximumUnavailable(of: 3) == 1)
+        #expect(try budget("5").maximumUnavailable(of: 3) == 0)
         #expect(throws: ConfigurationError.self) { try budget("101%") }
         #expect(throws: ConfigurationError.self) { try budget("few") }
     }

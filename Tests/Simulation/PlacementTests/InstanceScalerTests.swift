@@ -9,8 +9,8 @@ import Workloads
 
 @Suite("Autoscaling of instances")
 struct InstanceScalerTests {
-    private static func range(_ texts: String...) throws -> InstanceRange {
-        var range = InstanceRange()
+    private static func range(_ texts: String...) throws -> AutoscalingRange {
+        var range = AutoscalingRange()
         for text in texts {
             let parts = text.split(separator: "=").map(String.init)
             try range.read(parts[0], parts[1])
@@ -18,8 +18,8 @@ struct InstanceScalerTests {
         return range
     }
 
-    private var reserve: PlacementSettings.Reserve {
-        var reserve = PlacementSettings.Reserve()
+    private var reserve: PlacementSettings.ResourceRequest {
+        var reserve = PlacementSettings.ResourceRequest()
         reserve.processors = 500
         reserve.memory = 100 << 20
         return reserve
@@ -31,7 +31,7 @@ struct InstanceScalerTests {
 
     /// The scaler's instance count, `seconds` after its start.
     private func count(
-        _ usages: [InstanceScaler.Usage?], _ range: InstanceRange, after seconds: UInt64 = 15
+        _ usages: [InstanceScaler.Usage?], _ range: AutoscalingRange, after seconds: UInt64 = 15
     ) -> UInt64 {
         let start = MonotonicTime(nanoseconds: 0)
         var scaler = InstanceScaler(UInt64(usages.count), at: start)
@@ -95,7 +95,7 @@ struct InstanceScalerTests {
     @Test(
         "a workload across hosts scales to its load, even after the deciding host is lost")
     func hosts() throws {
-        var capacity = PlacementSettings.Reserve()
+        var capacity = PlacementSettings.ResourceRequest()
         capacity.memory = 64 << 30
         capacity.processors = 64_000
         for seed: UInt64 in 1...10 {

@@ -16,7 +16,7 @@ import Workloads
         "the placers put a lost host's instances where the forecast has them, or nowhere",
         arguments: UInt64(1)...5)
     func placers(seed: UInt64) {
-        var capacity = PlacementSettings.Reserve()
+        var capacity = PlacementSettings.ResourceRequest()
         (capacity.memory, capacity.processors) = (4 << 30, 64_000)
         var world = PlacementWorld(hosts: 3, seed: seed, capacity: capacity)
         world.run(for: .seconds(5))

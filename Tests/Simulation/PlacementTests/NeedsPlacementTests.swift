@@ -11,7 +11,7 @@ import Workloads
 struct NeedsPlacementTests {
     /// Two pages that need a database, which only `h1` may have.
     private func begin(seed: UInt64) throws -> (PlacementWorld, PlacedSpec, PlacedSpec) {
-        var capacity = PlacementSettings.Reserve()
+        var capacity = PlacementSettings.ResourceRequest()
         capacity.memory = 64 << 30
         capacity.processors = 64_000
         var world = PlacementWorld(hosts: 3, seed: seed, capacity: capacity)
@@ -21,7 +21,7 @@ struct NeedsPlacementTests {
         database.placement.home = "h1"
         var page = PlacedSpec(workload: try WorkloadName(namespace: "default", name: "web"), version: 1)
         page.placement.count = .number(2)
-        page.needs = [Need(workload: database.workload, condition: .started)]
+        page.needs = [StartDependency(workload: database.workload, condition: .started)]
         return (world, database, page)
     }
 
@@ -61,7 +61,7 @@ struct NeedsPlacementTests {
                 workload: try WorkloadName(namespace: "default", name: "cache"), version: 1)
             var changed = database
             changed.version = 2
-            changed.needs = [Need(workload: cache.workload, condition: .started)]
+            changed.needs = [StartDependency(workload: cache.workload, condition: .started)]
             world.apply(changed, on: 0)
             world.run(for: .seconds(1))
             world.apply(page, on: 0)

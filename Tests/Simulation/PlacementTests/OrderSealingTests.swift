@@ -80,7 +80,7 @@ private struct SealedDomain {
         spec.compiled = Array(secret.utf8)
         spec.programs = [secret]
         spec.paths = [secret]
-        spec.files = [CarriedFile(name: "key", mode: 0o400, user: 0, group: 0, content: Array(secret.utf8))]
+        spec.files = [EmbeddedFile(name: "key", mode: 0o400, user: 0, group: 0, content: Array(secret.utf8))]
         var (site, backup) = (try Site(parsing: "db.example.com"), BackupSettings())
         site.contents["key"] = secret
         backup.repository = "host:g"

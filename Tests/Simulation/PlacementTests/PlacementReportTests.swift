@@ -10,7 +10,7 @@ import Workloads
 @Suite("Placement failures known from other orchestrators")
 struct PlacementReportTests {
     private func world(_ hosts: Int, seed: UInt64 = 1) -> PlacementWorld {
-        var capacity = PlacementSettings.Reserve()
+        var capacity = PlacementSettings.ResourceRequest()
         capacity.memory = 64 << 30
         capacity.processors = 64_000
         var world = PlacementWorld(hosts: hosts, seed: seed, capacity: capacity)

@@ -9,8 +9,8 @@ import Workloads
 
 @Suite("Placement among hosts")
 struct PlacementWorldTests {
-    private func capacity(gibibytes: UInt64, processors: UInt64) -> PlacementSettings.Reserve {
-        var reserve = PlacementSettings.Reserve()
+    private func capacity(gibibytes: UInt64, processors: UInt64) -> PlacementSettings.ResourceRequest {
+        var reserve = PlacementSettings.ResourceRequest()
         reserve.memory = gibibytes << 30
         reserve.processors = processors * 1_000
         return reserve

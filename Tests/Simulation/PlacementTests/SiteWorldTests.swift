@@ -43,11 +43,11 @@ import Workloads
                 #expect(front.gateway?.publish.contains { front.ports.contains($0.port) } != true)
                 #expect(!front.served.routes.contains { $0.site.path == "/ADMIN" })
                 let guarded = world.specs(on: host).flatMap(\.placement.sites)
-                    .filter(\.isGuarded)
+                    .filter(\.hasAccessControl)
                 for site in guarded {
                     #expect(
                         (front.served.routes + front.served.closures).contains {
-                            $0.site.isGuarded && $0.site.path == site.path
+                            $0.site.hasAccessControl && $0.site.path == site.path
                         })
                 }
             }

@@ -9,7 +9,7 @@ import Workloads
 
 @Suite("Spreading work") struct SpreadTests {
     private func world(_ hosts: Int, seed: UInt64) -> PlacementWorld {
-        var capacity = PlacementSettings.Reserve()
+        var capacity = PlacementSettings.ResourceRequest()
         capacity.memory = 64 << 30
         capacity.processors = 64_000
         return PlacementWorld(hosts: hosts, seed: seed, capacity: capacity)

@@ -12,7 +12,7 @@ struct VersionTrialTests {
     private static let lives: [MonotonicTime.Duration] = [.milliseconds(0), .milliseconds(400), .seconds(4)]
 
     private func world(_ hosts: Int, seed: UInt64 = 1, gibibytes: UInt64 = 64) -> PlacementWorld {
-        var capacity = PlacementSettings.Reserve()
+        var capacity = PlacementSettings.ResourceRequest()
         capacity.memory = gibibytes << 30
         capacity.processors = 64_000
         var world = PlacementWorld(hosts: hosts, seed: seed, capacity: capacity)
@@ -21,7 +21,7 @@ struct VersionTrialTests {
         return world
     }
 
-    private func spec(_ count: PlacementSettings.Count = .number(1)) throws -> PlacedSpec {
+    private func spec(_ count: PlacementSettings.InstanceCount = .number(1)) throws -> PlacedSpec {
         var spec = PlacedSpec(workload: try WorkloadName(namespace: "default", name: "web"), version: 1)
         spec.placement.count = count
         spec.placement.reserve.memory = 1 << 30

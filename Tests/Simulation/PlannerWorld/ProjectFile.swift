@@ -69,10 +69,10 @@ struct ProjectFile {
         configuration.image.volumes = service.volumes.map {
             Volume(.named($0), at: "/" + $0, isReadOnly: false)
         }
-        configuration.needs = service.needs.map { Need(workload: $0, condition: .started) }
+        configuration.needs = service.needs.map { StartDependency(workload: $0, condition: .started) }
         configuration.restart = .never
         configuration.placement.conditions = service.barredHosts.map {
-            PlacementSettings.Condition(label: "host", value: $0, isWanted: false)
+            PlacementSettings.HostConstraint(label: "host", value: $0, isWanted: false)
         }
         var workload = AppliedWorkload(
             configuration, source: "/\(namespace)/compose.yaml", directory: "/\(namespace)")
@@ -111,5 +111,5 @@ struct ProjectFile {
 }
 
 extension WorkloadSpec {
-    var tag: String? { typed?.image.environment.first }
+    var tag: String? { decodedConfiguration?.image.environment.first }
 }

@@ -35,7 +35,7 @@ import Workloads
             configuration.calls = [.init(target: name, port: nil)]
             let tag = InstanceTag(label: "\(label)", salt: 0)
             instances[label] = world.launch(
-                configuration, statement: InstanceStatement(tag, listNames: listNames))
+                configuration, statement: InstanceAddressInfo(tag, listNames: listNames))
         }
 
         func address(_ label: Int) -> IPAddress { world.sidecars[instances[label]!].core.ownAddress! }

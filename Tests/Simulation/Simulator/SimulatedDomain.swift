@@ -55,7 +55,7 @@ package struct SimulatedDomain {
         lastSerial += 1
         let root = SimulatedDomain.root(bundle.trustDomain, key, serial: lastSerial, at: now)
         nextRootKey = key
-        bundle = try! bundle.following(roots: bundle.roots + [root])
+        bundle = try! bundle.successor(roots: bundle.roots + [root])
     }
 
     /// Stage 2: the issuer's certificate by the new root.
@@ -69,7 +69,7 @@ package struct SimulatedDomain {
     /// Stage 3: the new root alone.
     package mutating func removeRoot() {
         guard let key = nextRootKey else { return }
-        bundle = try! bundle.following(roots: bundle.roots.filter { $0.signingKey == key.publicKey })
+        bundle = try! bundle.successor(roots: bundle.roots.filter { $0.signingKey == key.publicKey })
         rootKey = key
         nextRootKey = nil
     }

@@ -32,7 +32,7 @@ struct SiteWorld {
     mutating func apply(_ name: WorkloadName, sites: [Site], published: [Publication], on host: Int) {
         var spec = WorkloadSpec(workload: name, configuration: [], source: "", directory: "/")
         (spec.placement.sites, spec.published) = (sites, published)
-        spec.noteClaims(after: orders[host][name]?.spec, wasStopped: false, at: clock)
+        spec.updateClaimTimes(after: orders[host][name]?.spec, wasStopped: false, at: clock)
         order(spec, of: name, on: host)
     }
 

@@ -77,7 +77,7 @@ package final class World {
     package func launch(
         _ configuration: WorkloadConfiguration, lifetime: MonotonicTime.Duration = Limits.leafLifetime,
         isStarting: Bool = false, host: String = SimulatedDomain.firstHost, zone: String? = nil,
-        isScattered: Bool = false, statement: InstanceStatement? = nil
+        isScattered: Bool = false, statement: InstanceAddressInfo? = nil
     ) -> Int {
         let index = sidecars.count
         let instance = InstanceID(random.bytes(16))!
@@ -217,7 +217,7 @@ extension World {
         case .listen(let address, let port):
             note(index, "listen \(address) \(port)")
             sidecars[index].listeners.insert(Endpoint(address, port.port))
-            if Endpoint(address, port.port) == MeshRange.original.state { beginState(of: index) }
+            if Endpoint(address, port.port) == MeshRange.original.stateEndpoint { beginState(of: index) }
         case .unlisten(let address, let port):
             note(index, "unlisten \(address) \(port)")
             sidecars[index].listeners.remove(Endpoint(address, port.port))

@@ -19,7 +19,7 @@ extension Fixtures {
         }
     }
 
-    var needs: [Need] { [Need(workload: database, condition: .healthy)] }
+    var needs: [StartDependency] { [StartDependency(workload: database, condition: .healthy)] }
 
     func publications() throws -> [Publication] {
         try bareAndFull(Publication(port: ServicePort(8_080, .tcp), target: 80)) {
@@ -45,7 +45,7 @@ extension Fixtures {
             $0.count = .eachHost
             $0.isExclusive = true
         }
-        let range = with(InstanceRange()) {
+        let range = with(AutoscalingRange()) {
             $0.least = 2
             $0.most = 5
             $0.processor = .share(70)
@@ -56,7 +56,7 @@ extension Fixtures {
         var full = PlacementSettings()
         full.count = .number(2)
         full.range = range
-        full.budget = InstanceBudget(.number(1))
+        full.budget = AvailabilityBudget(.number(1))
         full.budget?.isMissing = true
         full.budget?.group = "front"
         full.reserve.memory = 1 << 21
@@ -131,7 +131,7 @@ extension Fixtures {
             $0.listen = ["l"]
             $0.advertise = ["a"]
             $0.records = .required
-            $0.recordBound = RecordBound(bytes: 1 << 26, days: 7)
+            $0.recordBound = RecordRetention(bytes: 1 << 26, days: 7)
             $0.telemetry = try TelemetryEndpoint(parsing: "http://127.0.0.1:4318")
             $0.log = OutputRetention(bytes: 1 << 20, files: 2)
             $0.health = checks[1]
@@ -140,7 +140,7 @@ extension Fixtures {
             $0.schedule = try schedules()[1]
             $0.readiness = .healthy
             $0.image = image
-            $0.names = [try ConfigurationGrammar.knownName("database=db", namespace: "shop")]
+            $0.names = [try ConfigurationGrammar.nameAlias("database=db", namespace: "shop")]
             $0.placement = try placementSettings()[1]
             $0.limits.memory = 1 << 25
             $0.limits.processors = 1_500
@@ -149,7 +149,7 @@ extension Fixtures {
     }
 
     func specs() throws -> [WorkloadSpec] {
-        let preparation = with(Preparation()) {
+        let preparation = with(PreLaunchSetup()) {
             $0.user = "www"
             $0.directories = [.init(path: "/run/web", mode: 0o750)]
             $0.steps = [.init(words: ["before"], mayFail: true, isPrivileged: false)]
@@ -182,7 +182,7 @@ extension Fixtures {
             $0.volumes = ["data"]
             $0.programs = ["main"]
             $0.paths = ["/srv/p"]
-            $0.files = [CarriedFile(name: "secrets/key", mode: 0o400, user: 1, group: 2, content: [3])]
+            $0.files = [EmbeddedFile(name: "secrets/key", mode: 0o400, user: 1, group: 2, content: [3])]
             $0.compiled = WorkloadConfiguration(workload: web).encoded()
             $0.statedLaunchVersion = 99
             $0.hasPrivateAddresses = true

@@ -193,7 +193,7 @@ extension Samples {
         try addFrames("bundle-number", .bundle, [.bundle(3)])
         try addFrames(
             "instance", .instance,
-            [.instance(InstanceStatement(InstanceTag(label: "2", salt: 1), listNames: ["all"]))])
+            [.instance(InstanceAddressInfo(InstanceTag(label: "2", salt: 1), listNames: ["all"]))])
     }
 
     private mutating func addFrames(_ format: String, _ type: FrameType, _ frames: [ControlFrame]) throws {

@@ -24,7 +24,7 @@ extension Samples {
         let admission = try ManagerStatement(
             .admission, root: root, host: "b", hostKeyID: filled(1, 16), signedBy: given.rootKey)
         try add(
-            "trust-bundle", [given.bundle, given.bundle.taking([admission])] as [TrustBundle],
+            "trust-bundle", [given.bundle, given.bundle.applying([admission])] as [TrustBundle],
             write: \.encoded, read: TrustBundle.init(canonical:))
         try add("trust-grant", [given.grant])
         try add(

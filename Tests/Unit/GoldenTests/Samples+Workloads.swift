@@ -121,7 +121,7 @@ extension Samples {
                 InitOrder.forward(signal: 2, value: nil), .forward(signal: 34, value: -1), .hangUp(signal: 1),
                 .serve,
             ], write: { $0.encoded() }, read: InitOrder.init)
-        let orders = bareAndFull(ProgramOrder(words: [[1]])) {
+        let orders = bareAndFull(ProgramExecRequest(words: [[1]])) {
             $0.environment = [[2]]
             $0.directory = [3]
             $0.hasTerminal = true
@@ -131,7 +131,8 @@ extension Samples {
             $0.stopSignal = 15
         }
         try add("program-order", orders)
-        try add("program-request", [ProgramRequest.begin, .signal(15, toGroup: true), .follow("main")])
+        try add(
+            "program-request", [ProgramControlMessage.begin, .signal(15, toGroup: true), .follow("main")])
         try add(
             "program-report",
             [ProgramReport.notStarted(what: "what", fix: "fix", exitCode: 127), .ended(waitStatus: 256)])
@@ -149,6 +150,6 @@ extension StoredImage: CanonicalFormat {}
 extension DeviceEdits: CanonicalFormat {}
 extension LauncherMessage: CanonicalFormat {}
 extension SidecarMessage: CanonicalFormat {}
-extension ProgramOrder: CanonicalFormat {}
-extension ProgramRequest: CanonicalFormat {}
+extension ProgramExecRequest: CanonicalFormat {}
+extension ProgramControlMessage: CanonicalFormat {}
 extension ProgramReport: CanonicalFormat {}

@@ -82,7 +82,9 @@ struct GuestInputTests {
                 "127.0.0.2:5433:default/db:5433",
             ])
         #expect(
-            BesideMode.callAddresses(of: made).map { $0.contains("0.0.0.0") } == [false, false, true, false])
+            BesideMode.describeCallAddresses(of: made).map { $0.contains("0.0.0.0") } == [
+                false, false, true, false,
+            ])
         var again = made
         BesideMode.addCallAddresses(to: &again)
         #expect(again == made)

@@ -42,7 +42,7 @@ import Workloads
         host.apply(web)
         for round in 0..<5 as Range<UInt64> {
             // Longer than a program that has started well, and shorter than one that has shown that it works.
-            host.run(for: WorkloadSpec.Restart.pause(after: max(1, round)) + .seconds(4))
+            host.run(for: WorkloadSpec.RestartPolicy.restartDelay(after: max(1, round)) + .seconds(4))
             host.end(first, .exited(code: 3, said: "no config"))
             #expect(host.running(web) == [1, 1])
             guard case .failed(let instance) = host.progress(web).state else { throw Failure() }
@@ -79,7 +79,7 @@ import Workloads
     @Test("a ready instance is updated only while enough others are ready, and an unready one immediately")
     func budget() throws {
         var (host, web) = try running { web in
-            web.placement.budget = InstanceBudget(.number(2))
+            web.placement.budget = AvailabilityBudget(.number(2))
             web.readiness = .check(NeedsTests.check())
         }
         host.ill = ["default/web.3"]

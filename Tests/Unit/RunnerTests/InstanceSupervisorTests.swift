@@ -12,14 +12,14 @@ import Workloads
     static let begin = MonotonicTime(nanoseconds: 1_000_000_000_000)
     static let placement = InstanceSupervisor.Placement(.host, epoch: 1, version: 1)
 
-    static func spec(_ restart: WorkloadSpec.Restart = .always) -> WorkloadSpec {
+    static func spec(_ restart: WorkloadSpec.RestartPolicy = .always) -> WorkloadSpec {
         var spec = WorkloadSpec(workload: name, configuration: [1], source: "/web.yaml", directory: "/")
         spec.restart = restart
         return spec
     }
 
     /// A supervisor whose workload runs as process 10.
-    static func running(_ restart: WorkloadSpec.Restart = .always) -> InstanceSupervisor {
+    static func running(_ restart: WorkloadSpec.RestartPolicy = .always) -> InstanceSupervisor {
         var supervisor = InstanceSupervisor()
         #expect(supervisor.keep(spec(restart), by: InstanceSupervisorTests.placement, at: begin) == [])
         #expect(supervisor.orders(at: begin) == [.start(web)])
@@ -70,13 +70,13 @@ import Workloads
     @Test(
         "the restart policy decides by how the program exited",
         arguments: [
-            (WorkloadSpec.Restart.always, ProcessEnd.exited(code: 0, said: ""), true),
+            (WorkloadSpec.RestartPolicy.always, ProcessEnd.exited(code: 0, said: ""), true),
             (.onFailure, .exited(code: 0, said: ""), false), (.onFailure, .exited(code: 1, said: ""), true),
             (.onFailure, .killed(signal: 15), false), (.onFailure, .killed(signal: 9), true),
             (.never, .exited(code: 1, said: ""), false), (.always, .unseen, true),
             (.onFailure, .unseen, true),
         ])
-    func policy(_ restart: WorkloadSpec.Restart, _ end: ProcessEnd, _ startsAgain: Bool) {
+    func policy(_ restart: WorkloadSpec.RestartPolicy, _ end: ProcessEnd, _ startsAgain: Bool) {
         var supervisor = InstanceSupervisorTests.running(restart)
         _ = supervisor.ended(InstanceSupervisorTests.web, end, at: InstanceSupervisorTests.begin)
         #expect((supervisor.next != nil) == startsAgain)

@@ -13,7 +13,7 @@ struct JobRunTests {
     private let slot = InstanceSupervisorTests.web
     private let wall = WallTime(seconds: 1_000)
 
-    private func job(_ restart: WorkloadSpec.Restart, _ change: (inout JobSettings) -> Void = { _ in })
+    private func job(_ restart: WorkloadSpec.RestartPolicy, _ change: (inout JobSettings) -> Void = { _ in })
         -> WorkloadSpec
     {
         var spec = InstanceSupervisorTests.spec(restart)

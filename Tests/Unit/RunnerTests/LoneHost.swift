@@ -21,7 +21,7 @@ struct LoneHost {
         var spec = WorkloadSpec(
             workload: try WorkloadName(namespace: "default", name: name), configuration: [1],
             source: "/a.yaml", directory: "/")
-        spec.needs = try needs.map { try ConfigurationGrammar.need($0, namespace: "default") }
+        spec.needs = try needs.map { try ConfigurationGrammar.startDependency($0, namespace: "default") }
         spec.placement.count = .number(instances)
         return spec
     }

@@ -26,7 +26,7 @@ import Workloads
         spec.environment = ["A=1", "B="]
         spec.inheritedEnvironment = ["PATH=/bin"]
         spec.stopTimeout = .seconds(7)
-        let step = Preparation.Step(words: ["a", "b"], mayFail: true, isPrivileged: false)
+        let step = PreLaunchSetup.Step(words: ["a", "b"], mayFail: true, isPrivileged: false)
         spec.preparation.steps = [step]
         spec.preparation.laterSteps = [step, step]
         spec.preparation.limits = [.init(resource: 7, soft: 1, hard: .max)]
@@ -135,7 +135,7 @@ import Workloads
         work.placement.home = "b"
         work.volumes = ["default/data"]
         work.version = 7
-        work.needs = [Need(workload: InstanceSupervisorTests.name, condition: .healthy)]
+        work.needs = [StartDependency(workload: InstanceSupervisorTests.name, condition: .healthy)]
         var list = PlacedList()
         list.works = [work]
         list.isHeard = true

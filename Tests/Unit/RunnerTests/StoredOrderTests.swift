@@ -51,7 +51,7 @@ import Workloads
     func labels() throws {
         defer { try? FileManager.default.removeItem(atPath: paths.state) }
         var spec = InstanceSupervisorTests.spec()
-        spec.placement.conditions = try ["disk=ssd", "b"].map { try ConfigurationGrammar.condition($0) }
+        spec.placement.conditions = try ["disk=ssd", "b"].map { try ConfigurationGrammar.hostConstraint($0) }
         let placing = Placing(own: paths) { Issue.record("\($0)") }
         try give(.run(spec, isStopped: false, turn: 0), placing, at: 1)
         #expect(placing.works[spec.workload]?.placement.conditions == [])

@@ -11,7 +11,7 @@ import Testing
             HostKind(container: "", firstEnvironment: Array("TERM=linux\0container=lxc\0".utf8), model: ""),
         ] {
             #expect(lxc.adviceForTUN.contains("pct set") && !lxc.adviceForTUN.contains("mknod"))
-            #expect(lxc.adviceForProcesses.contains("nesting=1"))
+            #expect(lxc.adviceForProcMount.contains("nesting=1"))
         }
         #expect(HostKind(container: "docker\n", firstEnvironment: [], model: "") == .container)
         #expect(HostKind.machine.advice(forModule: "veth") == "as root: modprobe veth")

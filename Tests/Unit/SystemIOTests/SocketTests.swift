@@ -41,7 +41,7 @@ final class ConnectedPair {
         for socket in [listener, client, server, pair.near, pair.far] {
             expectFlags(socket, isBlocking: isBlocking)
         }
-        #expect(Socket.peerEndpoint(of: client) == endpoint && Socket.failure(of: client) == 0)
+        #expect(Socket.peerEndpoint(of: client) == endpoint && Socket.pendingError(of: client) == 0)
         #expect(Socket.peerEndpoint(of: server) == Socket.localEndpoint(of: client))
     }
 
@@ -71,7 +71,7 @@ final class ConnectedPair {
         #expect(!Socket.hasFailed(client), "the reset comes with the last close")
         close(copy)
         #expect(Poll.wait(for: .input(client), milliseconds: 60_000) == .ready)
-        #expect(Socket.failure(of: client) == ECONNRESET)
+        #expect(Socket.pendingError(of: client) == ECONNRESET)
     }
 
     @Test("a unix socket is reached at a path longer than an address, and names its peer")
@@ -86,7 +86,7 @@ final class ConnectedPair {
         let listener = try #require(Socket.listening(at: path, .packets, backlog: 1, isBlocking: true))
         let client = try #require(Socket.connected(to: path, .packets, isBlocking: true))
         defer { for socket in [listener, client] { close(socket) } }
-        #expect(Socket.peer(of: client)?.process == getpid() && Socket.peerIsOwnUserOrRoot(client))
+        #expect(Socket.peerCredentials(of: client)?.process == getpid() && Socket.peerIsOwnUserOrRoot(client))
         #expect(Socket.peerEndpoint(of: client) == nil && !Socket.peerIsOwnUserOrRoot(-1))
     }
 

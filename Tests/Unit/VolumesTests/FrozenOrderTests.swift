@@ -14,8 +14,8 @@ import Workloads
 
 @Suite("Frozen files, and the homes of shared volumes")
 struct FrozenOrderTests {
-    private func file(_ name: String) -> CarriedFile {
-        CarriedFile(name: name, mode: 0o644, user: 0, group: 0, content: [1])
+    private func file(_ name: String) -> EmbeddedFile {
+        EmbeddedFile(name: name, mode: 0o644, user: 0, group: 0, content: [1])
     }
 
     /// As 0.2.0 has signed it.
@@ -58,7 +58,8 @@ struct FrozenOrderTests {
         ]
         for names in own + users {
             let files = names.map(file)
-            #expect(GeneratedVolume.isOne(files[0].volume, with: files) == own.contains(names), "\(names)")
+            #expect(
+                GeneratedVolume.isGenerated(files[0].volume, with: files) == own.contains(names), "\(names)")
         }
     }
 
@@ -68,12 +69,12 @@ struct FrozenOrderTests {
     func disarmed() throws {
         let spec = try reader()
         let db = try work("db", ["default/data"], on: "a")
-        #expect(spec.frozenVolumes == ["default/data"] && spec.untiedVolumes == ["default/data"])
+        #expect(spec.frozenVolumes == ["default/data"] && spec.volumesNotPinningHost == ["default/data"])
         for running in ["a", "b", "none"] {
             let next = FrozenOrders.disarmed(spec, among: [db], on: hosts(running: spec, on: running))
             #expect(next.files == [file("secrets.key")] && next.launchVersion == spec.launchVersion)
             #expect(next.placement.home == (running == "b" ? "" : "a"))
-            #expect(next.untiedVolumes == (running == "b" ? ["default/data"] : []))
+            #expect(next.volumesNotPinningHost == (running == "b" ? ["default/data"] : []))
             #expect(FrozenOrders.disarmed(next, among: [db], on: hosts(running: spec, on: running)) == next)
         }
         var leased = db

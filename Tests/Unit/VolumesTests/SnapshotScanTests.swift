@@ -152,7 +152,7 @@ struct WatchedScanTests {
             var count = 0
             repeat {
                 count += 1
-                let deadline = count % 2 == 0 ? MonotonicTime.awakeMilliseconds() + 1 : nil
+                let deadline = count % 2 == 0 ? MonotonicTime.millisecondsExcludingSuspend() + 1 : nil
                 do { _ = try volume.scan.run(.init(open: [], deadline: deadline)) } catch is SnapshotScan.Late
                 {}
             } while end.wait(timeout: .now()) == .timedOut

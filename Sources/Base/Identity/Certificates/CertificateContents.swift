@@ -106,7 +106,7 @@ package struct CertificateContents: Hashable, Sendable {
     package func signed(by issuer: SigningKeyPair) throws(CertificateError) -> Certificate {
         var contents = self
         contents.issuerKeyID = issuer.publicKey.keyID
-        let signed = SignedBytes(body: contents.body(), context: .certificate, signedBy: issuer)
+        let signed = SignedBytes(body: contents.encodedBody(), context: .certificate, signedBy: issuer)
         return try Certificate(canonical: signed.encoded())
     }
 }
@@ -137,7 +137,7 @@ extension CertificateContents {
     }
 
     /// Returns the canonical encoding that is signed. Empty and absent values are omitted.
-    func body() -> [UInt8] {
+    func encodedBody() -> [UInt8] {
         var written = VersionedFields(version: version, unknown: unknown)
         written.known[Key.kind] = .unsigned(kind.rawValue)
         written.known[Key.subject] = .text(identity?.description ?? "spiffe://\(trustDomain)")
@@ -148,11 +148,11 @@ extension CertificateContents {
         written.known[Key.notAfter] = notAfter.item
         written.known[Key.serial] = .unsigned(serial)
         written.known[Key.issuerKeyID] = .bytes(issuerKeyID)
-        writeRights(&written.known)
+        writeOptionalFields(&written.known)
         return written.encoded()
     }
 
-    private func writeRights(_ fields: inout CBORFields) {
+    private func writeOptionalFields(_ fields: inout CBORFields) {
         fields[Key.workloadVersion] = workloadVersion.isEmpty ? nil : .text(workloadVersion)
         fields[Key.labels] =
             labels.isEmpty ? nil : .members(labels, as: CBOR.text)
@@ -176,13 +176,13 @@ extension CertificateContents {
         do {
             try self.init(fields: read.known)
             try readKeys(read.known)
-            try readRights(read.known)
+            try readOptionalFields(read.known)
         } catch { throw CertificateError(error) }
         version = read.version
         unknown = read.unknown
-        if let field = impossibleField { throw .invalid(field: field) }
+        if let field = firstInvalidField { throw .invalid(field: field) }
         // Require the canonical encoding, so that each value has only one. An explicit empty list, for example, is rejected.
-        guard self.body() == body else { throw .invalid(field: "encoding") }
+        guard self.encodedBody() == body else { throw .invalid(field: "encoding") }
     }
 
     /// Decodes the fields that every certificate has.
@@ -190,7 +190,7 @@ extension CertificateContents {
         let (trustDomain, subject) = try CertificateContents.subject(
             try fields.text(Key.subject, "subject"))
         try self.init(
-            kind: fields.choice(Key.kind, "kind"), trustDomain: trustDomain, subject: subject,
+            kind: fields.enumCase(Key.kind, "kind"), trustDomain: trustDomain, subject: subject,
             signingKey: fields.bytes(Key.signingKey, "signing key", as: SigningPublicKey.init),
             notBefore: fields.wallTime(Key.notBefore, "not-before"),
             notAfter: fields.wallTime(Key.notAfter, "not-after"),
@@ -207,7 +207,7 @@ extension CertificateContents {
         _ text: String
     ) throws(CBORError) -> (trustDomain: String, subject: SPIFFEIdentity.Subject?) {
         let scheme = "spiffe://"
-        if text.hasPrefix(scheme), TrustDomain.isName(String(text.dropFirst(scheme.count))) {
+        if text.hasPrefix(scheme), TrustDomain.isValidName(String(text.dropFirst(scheme.count))) {
             return (String(text.dropFirst(scheme.count)), nil)
         }
         guard let identity = try? SPIFFEIdentity(parsing: text) else { throw .unexpected(field: "subject") }
@@ -223,7 +223,7 @@ extension CertificateContents {
         }
     }
 
-    private mutating func readRights(_ fields: CBORFields) throws(CBORError) {
+    private mutating func readOptionalFields(_ fields: CBORFields) throws(CBORError) {
         if fields.has(Key.workloadVersion) {
             workloadVersion = try fields.text(Key.workloadVersion, "workload version")
         }
@@ -240,7 +240,7 @@ extension CertificateContents {
         }
         if let item = fields[Key.executable] {
             let parts = try CBORFields(array: item, of: "executable", count: 2)
-            executable = try Executable(digest: parts.bytes(0, count: 32), attested: parts.choice(1))
+            executable = try Executable(digest: parts.bytes(0, count: 32), attested: parts.enumCase(1))
         }
         if fields.has(Key.hostKeyID) {
             hostKeyID = try fields.bytes(Key.hostKeyID, "host's key id", count: 16)
@@ -256,27 +256,27 @@ extension CertificateContents {
 
 extension CertificateContents {
     /// The name of the first field that is invalid regardless of the signer, or nil if there is none.
-    private var impossibleField: String? {
+    private var firstInvalidField: String? {
         if notBefore >= notAfter { return "not-after" }
         if workloadVersion.utf8.count > Limits.versionBytesMaximum { return "workload version" }
         if labels.count > Limits.certificateListMaximum
-            || !labels.allSatisfy({ CertificateContents.isLabel($0.key, $0.value) })
+            || !labels.allSatisfy({ CertificateContents.isValidLabel($0.key, $0.value) })
         {
             return "labels"
         }
-        if topics.count > Limits.certificateListMaximum || !topics.allSatisfy(TopicName.isName) {
+        if topics.count > Limits.certificateListMaximum || !topics.allSatisfy(TopicName.isValidName) {
             return "topics"
         }
         if names.count > Limits.certificateListMaximum { return "names" }
-        return fieldOfAnotherKind
+        return fieldInvalidForKind
     }
 
-    package static func isLabel(_ name: String, _ value: String) -> Bool {
+    package static func isValidLabel(_ name: String, _ value: String) -> Bool {
         (1...Limits.labelBytesMaximum).contains(name.utf8.count)
             && value.utf8.count <= Limits.labelBytesMaximum
     }
 
-    private var fieldOfAnotherKind: String? {
+    private var fieldInvalidForKind: String? {
         switch (kind, subject) {
         case (.root, nil), (.policy, nil), (.placement, nil), (.issuer, .host), (.leaf, .workload),
             (.host, .host):

@@ -16,14 +16,16 @@ package struct CertificateLifetime: Hashable, Sendable {
     }
 
     /// The midpoint of the lifetime, at which the certificate is renewed. That leaves the second half for retrying a failed renewal.
-    package var half: WallTime { WallTime(milliseconds: begin.milliseconds + length / 2) }
+    package var midpoint: WallTime { WallTime(milliseconds: begin.milliseconds + length / 2) }
 
     /// The time from which any manager may renew the certificate. Until then only the root that signed it does, because hosts of
     /// earlier releases are sure to know that root.
-    package var handover: WallTime { WallTime(milliseconds: begin.milliseconds + length / 100 * 58) }
+    package var renewalByAnyManagerTime: WallTime {
+        WallTime(milliseconds: begin.milliseconds + length / 100 * 58)
+    }
 
     /// The time at which a missing renewal raises an alarm.
-    package var alarm: WallTime {
+    package var alarmTime: WallTime {
         WallTime(milliseconds: begin.milliseconds + length / 100 * CertificateLifetime.alarmPercent)
     }
 
@@ -33,19 +35,19 @@ package struct CertificateLifetime: Hashable, Sendable {
         return Int(max(0, now.milliseconds - begin.milliseconds) / max(1, length / 100)).clampedToPercent
     }
 
-    package func isAlarming(at now: WallTime) -> Bool { now >= alarm }
+    package func isRenewalOverdue(at now: WallTime) -> Bool { now >= alarmTime }
 
     /// Returns the remaining lifetime, or zero after expiry.
-    package func left(at now: WallTime) -> MonotonicTime.Duration { now.duration(until: end) }
+    package func remaining(at now: WallTime) -> MonotonicTime.Duration { now.duration(until: end) }
 
     /// Returns the time at which to renew: normally the lifetime's midpoint. If the clock was set back to before the
     /// certificate's validity, returns `now`, because peers would reject the certificate.
-    package func renewal(at now: WallTime) -> WallTime {
-        now + Limits.certificateBackdating < begin ? now : half
+    package func renewalTime(at now: WallTime) -> WallTime {
+        now + Limits.certificateBackdating < begin ? now : midpoint
     }
 
     /// The delay between attempts to renew: a tenth of the lifetime, within bounds.
-    package var retry: MonotonicTime.Duration {
+    package var retryDelay: MonotonicTime.Duration {
         let tenth = MonotonicTime.Duration.milliseconds(UInt64(clamping: min(length / 10, 1 << 40)))
         return min(max(tenth, Limits.renewalRetryMinimum), Limits.renewalRetry)
     }

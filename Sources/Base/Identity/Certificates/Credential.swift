@@ -33,5 +33,5 @@ package struct Credential: Sendable {
         return min(certificate.notAfter, issuer.notAfter, root.notAfter)
     }
 
-    package var life: CertificateLifetime { CertificateLifetime(of: certificate, end: validUntil) }
+    package var lifetime: CertificateLifetime { CertificateLifetime(of: certificate, end: validUntil) }
 }

@@ -30,7 +30,7 @@ package struct IssuerGrant: Hashable, Sendable {
         }
         try? self.init(
             userID: fields.integer(0), workload: fields.workload(1),
-            executable: fields.unlessNull(3, as: GrantedExecutable.init))
+            executable: fields.optionalValue(3, as: GrantedExecutable.init))
     }
 
     /// The reply to an accepted grant. A rejected grant gets `IssuerAnswer.refused`.
@@ -54,6 +54,6 @@ package struct GrantedExecutable: Hashable, Sendable {
     fileprivate init(_ item: CBOR) throws(CBORError) {
         let fields = try CBORFields(array: item, of: "executable", atLeast: 2)
         digest = try fields.bytes(0, count: 32)
-        interpreter = try fields.unlessNull(1, as: ScriptInterpreter.init)
+        interpreter = try fields.optionalValue(1, as: ScriptInterpreter.init)
     }
 }

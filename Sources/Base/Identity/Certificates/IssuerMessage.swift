@@ -183,7 +183,7 @@ extension IssuerRequest {
         if let item = fields[Key.interpreter] { interpreter = try ScriptInterpreter(item) }
         labels = try fields.members(Key.labels, "labels", as: \.asText)
         guard labels.count <= Limits.certificateListMaximum,
-            labels.allSatisfy({ CertificateContents.isLabel($0.key, $0.value) })
+            labels.allSatisfy({ CertificateContents.isValidLabel($0.key, $0.value) })
         else { throw .unexpected(field: "labels") }
         replicaSlot =
             fields[Key.replicaSlot] == nil ? nil : try fields.integer(Key.replicaSlot, "replica slot")
@@ -192,7 +192,7 @@ extension IssuerRequest {
     private static func subject(_ fields: CBORFields) throws(CBORError) -> SPIFFEIdentity.Subject {
         if fields.has(Key.host) {
             let host = try fields.text(Key.host, "host")
-            guard WorkloadName.isLabel(host), fields[Key.namespace] == nil, fields[Key.name] == nil
+            guard WorkloadName.isDNSLabel(host), fields[Key.namespace] == nil, fields[Key.name] == nil
             else { throw .unexpected(field: "host") }
             return .host(host)
         }

@@ -51,7 +51,7 @@ package struct IssuerPolicy: Sendable {
     package var policyHead: PolicyHead?
     /// The rules for which user may run which workloads, if the issuer serves all users of the host. Nil if other users are
     /// served only through launchers' grants.
-    package var userNames: UserNames?
+    package var userNames: UserWorkloadRules?
     var instances: [InstanceID: Instance] = [:]
     var grants: [IssuerGrant: Set<Process>] = [:]
 
@@ -78,22 +78,24 @@ package struct IssuerPolicy: Sendable {
         _ request: IssuerRequest, from process: Process, userID: UInt32, domain: IssuerDomain,
         at now: WallTime, serial: UInt64
     ) -> IssuerAnswer {
-        if let reason = refusal(of: request, userID: userID, domain: domain, at: now) {
+        if let reason = refusalReason(of: request, userID: userID, domain: domain, at: now) {
             return .refused(reason)
         }
         let leaf: Certificate
         do {
-            leaf = try contents(for: request, userID: userID, domain: domain, at: now, serial: serial)
-                .signed(by: domain.issuerKey)
+            leaf = try certificateContents(
+                for: request, userID: userID, domain: domain, at: now, serial: serial
+            )
+            .signed(by: domain.issuerKey)
         } catch {
-            return .refused("cannot issue a certificate for \(request.subject.spelling): \(error)")
+            return .refused("cannot issue a certificate for \(request.subject.displayName): \(error)")
         }
         if case .workload(let workload) = request.subject {
             var instance =
                 instances[request.instance]
                 ?? Instance(workload: workload, hasJoined: request.joins && !request.isKept)
             instance.configurationHash = request.configurationHash
-            instance.isSought = request.isSought
+            instance.isSought = request.acceptsConnections
             instance.isDraining = request.isDraining
             instance.processes.insert(process)
             instances[request.instance] = instance
@@ -106,7 +108,7 @@ package struct IssuerPolicy: Sendable {
     }
 
     /// Returns why the request must be refused and how to fix that, or nil if it is acceptable.
-    private func refusal(
+    private func refusalReason(
         of request: IssuerRequest, userID: UInt32, domain: IssuerDomain, at now: WallTime
     ) -> String? {
         let issuer = domain.issuerCertificate
@@ -122,7 +124,7 @@ package struct IssuerPolicy: Sendable {
             }
             guard issuer.subject == .host(host) else {
                 return "this issuer may not issue a certificate for host \(host), only for"
-                    + " \(issuer.subject?.spelling ?? "none")"
+                    + " \(issuer.subject?.displayName ?? "none")"
             }
             return nil
         case .workload(let workload):
@@ -131,25 +133,26 @@ package struct IssuerPolicy: Sendable {
                 isOwn || isGranted(workload, to: userID)
                     || userNames?.permits(workload, userID: userID) == true
             else {
-                if let userNames { return userNames.refusal(of: workload, userID: userID) }
+                if let userNames { return userNames.refusalMessage(of: workload, userID: userID) }
                 return "user \(userID) may not run as \(workload) here: start it with mesh-launch as root, or"
                     + " use that user's own mesh"
             }
             guard issuer.names.contains(where: { $0.matches(workload) }) else {
                 return "this host's issuer may not issue a certificate for \(workload)"
             }
-            return conflict(of: request, workload)
+            return conflictReason(of: request, workload)
         }
     }
 
-    private func conflict(of request: IssuerRequest, _ workload: WorkloadName) -> String? {
+    private func conflictReason(of request: IssuerRequest, _ workload: WorkloadName) -> String? {
         guard let known = instances[request.instance] else {
             guard instances.count < instancesMaximum else {
                 return "too many running instances (limit \(instancesMaximum))"
             }
             let other = instances.first {
                 $0.value.workload == workload && $0.value.configurationHash != request.configurationHash
-                    && ($0.value.isSought || request.isSought) && !$0.value.hasJoined && !$0.value.isDraining
+                    && ($0.value.isSought || request.acceptsConnections) && !$0.value.hasJoined
+                    && !$0.value.isDraining
             }
             guard let other, !request.joins else { return nil }
             return "\(workload) is already running with a different configuration (instance"
@@ -163,7 +166,7 @@ package struct IssuerPolicy: Sendable {
         return nil
     }
 
-    private func contents(
+    private func certificateContents(
         for request: IssuerRequest, userID: UInt32, domain: IssuerDomain, at now: WallTime, serial: UInt64
     ) -> CertificateContents {
         let issuer = domain.issuerCertificate
@@ -215,7 +218,7 @@ package struct IssuerPolicy: Sendable {
     }
 
     /// Records a grant. Returns the reason if it is rejected, or nil if it is accepted.
-    package mutating func take(
+    package mutating func acceptGrant(
         _ grant: IssuerGrant, from process: Process, userID: UInt32
     ) -> String? {
         guard isSystem else {
@@ -232,7 +235,7 @@ package struct IssuerPolicy: Sendable {
     }
 
     /// Handles a process's exit: drops its grants, and the instances for which it was the last process.
-    package mutating func ended(_ process: Process) {
+    package mutating func processExited(_ process: Process) {
         for (id, instance) in instances where instance.processes.contains(process) {
             instances[id]?.processes.remove(process)
             if instance.processes.count == 1 { instances[id] = nil }
@@ -244,11 +247,11 @@ package struct IssuerPolicy: Sendable {
 }
 
 extension IssuerRequest {
-    fileprivate var isSought: Bool { serves || replicaSlot != nil }
+    fileprivate var acceptsConnections: Bool { serves || replicaSlot != nil }
 }
 
 extension SPIFFEIdentity.Subject {
-    fileprivate var spelling: String {
+    fileprivate var displayName: String {
         switch self {
         case .workload(let name): "\(name)"
         case .host(let host): "host \(host)"

@@ -62,10 +62,10 @@ extension IssuerDomain {
     /// that joined the domain waits somewhat longer, so that the signing root can renew it first.
     package func needsRenewal(at now: WallTime) -> Bool {
         guard activeRoot != nil else { return false }
-        if bundle.roster.forgetsSoon(issuerCertificate.issuerKeyID) { return true }
+        if bundle.roster.mayForgetRootSoon(issuerCertificate.issuerKeyID) { return true }
         let life = CertificateLifetime(of: issuerCertificate)
-        let due: WallTime = life.renewal(at: now)
-        return now >= (rootKey == nil && due == life.half ? life.handover : due)
+        let due: WallTime = life.renewalTime(at: now)
+        return now >= (rootKey == nil && due == life.midpoint ? life.renewalByAnyManagerTime : due)
     }
 
     /// The component that is inconsistent with the others, and a description of the problem; nil if all are consistent.
@@ -98,6 +98,6 @@ extension WorkloadName {
         }
         while label.hasPrefix("-") { label.removeFirst() }
         while label.hasSuffix("-") { label.removeLast() }
-        return isLabel(label) ? label : "host"
+        return isDNSLabel(label) ? label : "host"
     }
 }

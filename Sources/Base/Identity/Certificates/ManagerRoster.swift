@@ -13,7 +13,7 @@
 //   A takeover isn't signed by any root that the domain trusts. Each host decides for itself whether to accept one.
 //
 //   The roster has to fit into a trust bundle and into a handshake. Once it is full, the earliest removed root is forgotten, with
-//   the keys that it still certified. Hosts replace their certificates before that (`forgetsSoon`).
+//   the keys that it still certified. Hosts replace their certificates before that (`mayForgetRootSoon`).
 
 import Primitives
 
@@ -31,44 +31,44 @@ package struct ManagerRoster: Hashable, Sendable {
 
     /// The admission or takeover statement of each current manager.
     package var managers: [ManagerStatement] {
-        ManagerRoster.firstOfEach(statements.filter { $0.admits && !isRemoved($0.subject) })
+        ManagerRoster.firstPerSubject(statements.filter { $0.admitsRoot && !isRemoved($0.subject) })
     }
 
     /// The standby statement of each host that may take over as manager.
     package var standbys: [ManagerStatement] {
-        ManagerRoster.firstOfEach(
+        ManagerRoster.firstPerSubject(
             statements.filter { $0.kind == .standby && !isRemoved($0.subject) && !isActive($0.subject) })
     }
 
     package var removals: [ManagerStatement] {
-        ManagerRoster.firstOfEach(statements.filter { $0.kind == .removal })
+        ManagerRoster.firstPerSubject(statements.filter { $0.kind == .removal })
     }
 
     /// Whether the root of this key id may sign.
-    package func isActive(_ root: [UInt8]) -> Bool { member(root) != nil && !isRemoved(root) }
+    package func isActive(_ root: [UInt8]) -> Bool { admittedRoot(root) != nil && !isRemoved(root) }
 
     package func isRemoved(_ root: [UInt8]) -> Bool {
         statements.contains { $0.kind == .removal && $0.subject == root }
     }
 
     /// Whether a removed root still certifies this key.
-    package func keeps(_ key: [UInt8], of root: [UInt8]) -> Bool {
+    package func stillCertifies(_ key: [UInt8], of root: [UInt8]) -> Bool {
         statements.contains { $0.kind == .removal && $0.subject == root && $0.kept.contains(key) }
     }
 
     /// Whether the root was removed, and two more replacements of managers could make the roster forget it.
-    package func forgetsSoon(_ root: [UInt8]) -> Bool {
+    package func mayForgetRootSoon(_ root: [UInt8]) -> Bool {
         guard isRemoved(root) else { return false }
         // Replacing a manager adds a removal, an admission, and possibly a standby statement.
         let largest: Int = statements.map(\.encoded.count).max() ?? 0
-        let admission: Int = statements.first(where: \.admits)?.encoded.count ?? largest
+        let admission: Int = statements.first(where: \.admitsRoot)?.encoded.count ?? largest
         return encodedSize + 2 * (largest + 2 * admission) > Limits.managerRosterBytesMaximum
     }
 
     /// Whether the root was admitted after the last removal. Guests that were attached to the lost manager may not know it yet.
-    package func isNewcomer(_ root: [UInt8]) -> Bool {
+    package func isAdmittedAfterLastRemoval(_ root: [UInt8]) -> Bool {
         guard let removal = statements.lastIndex(where: { $0.kind == .removal }),
-            let admission = statements.firstIndex(where: { $0.admits && $0.subject == root })
+            let admission = statements.firstIndex(where: { $0.admitsRoot && $0.subject == root })
         else { return false }
         return admission > removal
     }
@@ -81,15 +81,15 @@ package struct ManagerRoster: Hashable, Sendable {
         for manager in managers where !active.contains(where: { $0.signingKey == manager.root.signingKey }) {
             active.append(manager.root)
         }
-        return active + removals.reversed().compactMap { member($0.subject) }
+        return active + removals.reversed().compactMap { admittedRoot($0.subject) }
     }
 
-    private func member(_ root: [UInt8]) -> Certificate? {
-        statements.first { $0.admits && $0.subject == root }?.root
+    private func admittedRoot(_ root: [UInt8]) -> Certificate? {
+        statements.first { $0.admitsRoot && $0.subject == root }?.root
             ?? founding.first { $0.signingKey.keyID == root }
     }
 
-    private static func firstOfEach(_ statements: [ManagerStatement]) -> [ManagerStatement] {
+    private static func firstPerSubject(_ statements: [ManagerStatement]) -> [ManagerStatement] {
         var seen: Set<[UInt8]> = []
         return statements.filter { seen.insert($0.subject).inserted }
     }
@@ -101,18 +101,18 @@ package struct ManagerRoster: Hashable, Sendable {
     /// - Parameter accepts: returns whether this host accepts a takeover, given the roster at that point.
     /// - Returns: the number of accepted statements.
     @discardableResult
-    package mutating func take(
+    package mutating func accept(
         _ offered: [ManagerStatement], accepts: (ManagerStatement, ManagerRoster) -> Bool = { _, _ in false }
     ) -> Int {
         var left = offered
         while true {
             let count = left.count
-            left = left.filter { !take(one: $0, accepts) }
+            left = left.filter { !accept(one: $0, accepts) }
             if left.count == count { return offered.count - count }
         }
     }
 
-    private mutating func take(
+    private mutating func accept(
         one statement: ManagerStatement, _ accepts: (ManagerStatement, ManagerRoster) -> Bool
     ) -> Bool {
         guard !statements.contains(where: { $0.id == statement.id }), !forgotten.contains(statement.subject),
@@ -121,17 +121,17 @@ package struct ManagerRoster: Hashable, Sendable {
         switch statement.kind {
         case .takeover:
             guard statement.signer == statement.subject, statement.isSigned(by: statement.root.signingKey),
-                isListed(statement) || !isRemoved(statement.subject) && accepts(statement, self)
+                isPreservedByRemoval(statement) || !isRemoved(statement.subject) && accepts(statement, self)
             else { return false }
         case .admission, .standby, .removal:
-            guard let signer = member(statement.signer), !isVoid(statement),
+            guard let signer = admittedRoot(statement.signer), !isVoid(statement),
                 statement.kind != .removal || statement.signer != statement.subject,
                 statement.isSigned(by: signer.signingKey)
             else { return false }
         }
         var next = self
         next.statements.append(statement)
-        if statement.kind == .removal { next.dropWhatFalls() }
+        if statement.kind == .removal { next.dropUnanchoredStatements() }
         guard next.statements.last?.id == statement.id, next.makeRoom() else { return false }
         self = next
         return true
@@ -145,20 +145,20 @@ package struct ManagerRoster: Hashable, Sendable {
     }
 
     /// Whether a manager has vouched for the statement by listing it in the removal of its signer.
-    private func isListed(_ statement: ManagerStatement) -> Bool {
+    private func isPreservedByRemoval(_ statement: ManagerStatement) -> Bool {
         isRemoved(statement.signer) && !isVoid(statement)
     }
 
     /// Drops the statements that don't chain back to a founding root or a takeover, so that roots that admit each other are
     /// dropped together.
-    private mutating func dropWhatFalls() {
+    private mutating func dropUnanchoredStatements() {
         var members = Set(founding.map(\.signingKey.keyID) + forgotten)
         var standing: Set<[UInt8]> = []
         while let next = statements.first(where: {
             !standing.contains($0.id) && ($0.kind == .takeover || members.contains($0.signer)) && !isVoid($0)
         }) {
             standing.insert(next.id)
-            if next.admits { members.insert(next.subject) }
+            if next.admitsRoot { members.insert(next.subject) }
         }
         statements.removeAll { !standing.contains($0.id) }
     }
@@ -183,7 +183,7 @@ package struct ManagerRoster: Hashable, Sendable {
     }
 
     /// Replaces the founding roots, as one stage of a root rotation. Managers that an outgoing root has admitted remain.
-    mutating func found(on roots: [Certificate]) {
+    mutating func rebase(on roots: [Certificate]) {
         for root in founding where !statements.isEmpty && !roots.contains(root) {
             forget(root.signingKey.keyID)
         }

@@ -76,7 +76,7 @@ package struct ManagerStatement: Hashable, Sendable {
             keptBytes = try fields.bytes(Key.kept, "kept keys")
         } catch { throw CertificateError(error) }
         root = try Certificate(canonical: rootBytes)
-        guard let kind = Kind(rawValue: number), root.kind == .root, WorkloadName.isLabel(host),
+        guard let kind = Kind(rawValue: number), root.kind == .root, WorkloadName.isDNSLabel(host),
             keptBytes.count % 16 == 0, kind == .removal || keptBytes.isEmpty
         else { throw .invalid(field: "statement") }
         self.kind = kind
@@ -91,10 +91,10 @@ package struct ManagerStatement: Hashable, Sendable {
     }
 
     /// Whether this statement makes its root trusted.
-    var admits: Bool { kind == .admission || kind == .takeover }
+    var admitsRoot: Bool { kind == .admission || kind == .takeover }
 
     /// The first 80 bits of the root's key id, in hexadecimal. A person enters this code on the other hosts to confirm a takeover.
-    package var code: String { subject.prefix(10).hex }
+    package var confirmationCode: String { subject.prefix(10).hex }
 }
 
 extension Limits {

@@ -70,13 +70,13 @@ package struct PolicyKeyRequest: Hashable, Sendable {
             let kind = fields[Key.kind] == nil ? nil : try fields.unsigned(Key.kind, "kind")
             let former = fields[Key.former] == nil ? nil : try fields.bytes(Key.former, "former certificate")
             self.init(
-                domain: domain, key: key, host: try PolicyKeyRequest.host(fields, of: key),
+                domain: domain, key: key, host: try PolicyKeyRequest.verifiedHostKey(fields, of: key),
                 kind: kind.flatMap(CertificateContents.Kind.init),
                 former: former.flatMap { try? Certificate(canonical: $0) })
         } catch { throw CertificateError(error) }
     }
 
-    private static func host(
+    private static func verifiedHostKey(
         _ fields: CBORFields, of key: SigningPublicKey
     ) throws(CBORError) -> SigningPublicKey? {
         guard fields.has(Key.host) else { return nil }

@@ -91,7 +91,7 @@ extension SavedRights {
     package static func read(
         log: [UInt8]
     ) throws(SavedRightsError) -> (rights: [SavedRights], isTorn: Bool) {
-        var held: [ProcessName: SavedRights] = [:]
+        var held: [ProcessKey: SavedRights] = [:]
         let lines = log.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
         for (index, line) in lines.dropLast().enumerated() {
             guard let (process, right) = parse(line) else { throw .corrupt(line: index + 1) }
@@ -112,21 +112,23 @@ extension SavedRights {
         return (Array(held.values), lines.last?.isEmpty == false)
     }
 
-    private struct ProcessName: Hashable {
+    private struct ProcessKey: Hashable {
         let processID: Int32
         let startTime: UInt64
     }
 
-    private static func parse(_ line: ArraySlice<UInt8>) -> (ProcessName, SavedRight)? {
+    private static func parse(_ line: ArraySlice<UInt8>) -> (ProcessKey, SavedRight)? {
         let words = line.split(separator: UInt8(ascii: " "), omittingEmptySubsequences: false)
         guard words.count == 2, let text = String(validating: words[0], as: UTF8.self),
             let bytes = [UInt8](hex: text), words[1].elementsEqual(checksum(bytes).utf8),
             let fields = try? CBORFields(array: CBOR(canonical: bytes))
         else { return nil }
-        return try? (ProcessName(processID: fields.integer(0), startTime: fields.unsigned(1)), right(fields))
+        return try? (
+            ProcessKey(processID: fields.integer(0), startTime: fields.unsigned(1)), decodeRight(fields)
+        )
     }
 
-    private static func right(_ fields: CBORFields) throws(CBORError) -> SavedRight {
+    private static func decodeRight(_ fields: CBORFields) throws(CBORError) -> SavedRight {
         switch (try fields.unsigned(2), fields.count) {
         case (0, 3): .ended
         case (1, 7):
@@ -135,7 +137,7 @@ extension SavedRights {
                     id: fields.bytes(3, as: InstanceID.init), workload: fields.workload(4),
                     configurationHash: fields.bytes(6, count: 32)))
         case (2, 4): .grant(try fields.bytes(3, as: IssuerGrant.init(canonical:)))
-        default: throw fields.refusal()
+        default: throw fields.invalidFieldError()
         }
     }
 }

@@ -28,7 +28,7 @@ package struct ScriptInterpreter: Hashable, Sendable {
 extension ScriptInterpreter {
     /// Parses the interpreter and its argument from a file's first bytes (execve(2): `#!`, at most 255 bytes). Returns nil if the
     /// file isn't a script.
-    package static func named(in head: some Sequence<UInt8>) -> (path: String, argument: String?)? {
+    package static func parseShebang(in head: some Sequence<UInt8>) -> (path: String, argument: String?)? {
         let line = head.prefix(256).prefix { $0 != UInt8(ascii: "\n") && $0 != 0 }
         guard line.count > 2, line.starts(with: Array("#!".utf8)) else { return nil }
         let words = line.dropFirst(2).split(maxSplits: 1, omittingEmptySubsequences: true) {

@@ -35,20 +35,20 @@ package struct TrustBundle: Hashable, Sendable {
     }
 
     /// Returns the next bundle, with its founding roots replaced. The roots of managers that were admitted later remain.
-    package func following(roots: [Certificate]) throws(CertificateError) -> TrustBundle {
+    package func successor(roots: [Certificate]) throws(CertificateError) -> TrustBundle {
         var next = roster
-        next.found(on: roots)
+        next.rebase(on: roots)
         return try TrustBundle(trustDomain: trustDomain, sequence: sequence + 1, firstID: id, roster: next)
     }
 
     /// Returns the bundle with the valid statements applied, or this bundle if none is valid. The sequence number increases by
     /// one per statement, so that hosts that have received the same statements have the same number.
-    package func taking(
+    package func applying(
         _ statements: [ManagerStatement],
         accepts: (ManagerStatement, ManagerRoster) -> Bool = { _, _ in false }
     ) throws(CertificateError) -> TrustBundle {
         var next = roster
-        let count = next.take(statements, accepts: accepts)
+        let count = next.accept(statements, accepts: accepts)
         guard count > 0 else { return self }
         return try TrustBundle(
             trustDomain: trustDomain, sequence: sequence + UInt64(count), firstID: id, roster: next)
@@ -100,7 +100,7 @@ extension TrustBundle {
             rootBytes = try read.known.byteStrings(Key.roots, "roots")
             id = try TrustBundle.id(sequence: sequence, firstID: read.known[Key.firstID], of: bytes)
         } catch { throw CertificateError(error) }
-        guard TrustDomain.isName(trustDomain) else { throw .invalid(field: "trust domain") }
+        guard TrustDomain.isValidName(trustDomain) else { throw .invalid(field: "trust domain") }
         let listed = try TrustBundle.roots(rootBytes, of: trustDomain)
         if let item = read.known[Key.roster] {
             roster = try ManagerRoster(item)
@@ -173,26 +173,26 @@ package struct VerifiedIdentity: Hashable, Sendable {
 extension TrustBundle {
     /// Returns the root that signed the certificate, or nil if no root that is trusted for the certificate's key did.
     package func root(of certificate: Certificate) -> Certificate? {
-        guard !isCutOff(certificate) else { return nil }
+        guard !isVoidedByRootRemoval(certificate) else { return nil }
         return roots.first { certificate.isSigned(by: $0.signingKey) }
     }
 
     /// Whether the certificate's signer is a root that may still sign.
-    package func isByActiveRoot(_ certificate: Certificate) -> Bool {
+    package func isSignedByActiveRoot(_ certificate: Certificate) -> Bool {
         roster.isActive(certificate.issuerKeyID) && root(of: certificate) != nil
     }
 
     /// Returns whether a host should request a new certificate: after half of its lifetime, or if its root may soon be dropped
     /// from the bundle.
     package func isDueForRenewal(_ certificate: Certificate, at now: WallTime) -> Bool {
-        now >= CertificateLifetime(of: certificate).renewal(at: now)
-            || roster.forgetsSoon(certificate.issuerKeyID)
+        now >= CertificateLifetime(of: certificate).renewalTime(at: now)
+            || roster.mayForgetRootSoon(certificate.issuerKeyID)
     }
 
     /// Returns whether the certificate's root was removed without the certificate's key being listed as still valid.
-    package func isCutOff(_ certificate: Certificate) -> Bool {
+    package func isVoidedByRootRemoval(_ certificate: Certificate) -> Bool {
         roster.isRemoved(certificate.issuerKeyID)
-            && !roster.keeps(certificate.signingKey.keyID, of: certificate.issuerKeyID)
+            && !roster.stillCertifies(certificate.signingKey.keyID, of: certificate.issuerKeyID)
     }
 
     /// Verifies that the domain trusts the chain at `now`, and returns the identity that it proves.
@@ -217,12 +217,12 @@ extension TrustBundle {
         guard let root = roots.first(where: { $0.signingKey.keyID == issuer.issuerKeyID }) else {
             throw .unknownRoot(keyID: issuer.issuerKeyID)
         }
-        guard !isCutOff(issuer) else { throw .removedRoot(keyID: issuer.issuerKeyID) }
+        guard !isVoidedByRootRemoval(issuer) else { throw .removedRoot(keyID: issuer.issuerKeyID) }
         guard issuer.isSigned(by: root.signingKey) else { throw .badSignature(.issuer) }
         guard leaf.issuerKeyID == issuer.signingKey.keyID else { throw .wrongIssuer }
         guard leaf.isSigned(by: issuer.signingKey) else { throw .badSignature(leaf.kind) }
         for certificate in [root, issuer, leaf] { try certificate.checkTime(now, skew) }
-        let identity = try issuer.checkRight(toIssue: leaf)
+        let identity = try issuer.checkAuthority(toIssue: leaf)
         if let staticKey, leaf.staticKey != staticKey { throw .wrongStaticKey(identity) }
         return VerifiedIdentity(
             identity: identity, chain: chain,
@@ -245,7 +245,7 @@ extension Certificate {
     }
 
     /// Checks that this issuer is authorized to certify the leaf's identity and topics, and returns that identity.
-    fileprivate func checkRight(toIssue leaf: Certificate) throws(TrustError) -> SPIFFEIdentity {
+    fileprivate func checkAuthority(toIssue leaf: Certificate) throws(TrustError) -> SPIFFEIdentity {
         guard let identity = leaf.identity else { throw .wrongKind(leaf.kind) }
         switch identity.subject {
         case .workload(let name):

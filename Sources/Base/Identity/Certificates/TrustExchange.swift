@@ -39,7 +39,7 @@ package struct TrustRequest: Hashable, Sendable {
             let signed = try SignedBytes(canonical: bytes)
             let fields = try CBORFields(try CBOR(canonical: signed.body), of: "trust request")
             host = try fields.text(Key.host, "host")
-            guard WorkloadName.isLabel(host),
+            guard WorkloadName.isDNSLabel(host),
                 let key = SigningPublicKey(try fields.bytes(Key.issuerKey, "issuer key", count: 32)),
                 signed.isValid(context: .trustRequest, signedBy: key)
             else { throw .unexpected(field: "host, issuer key or signature") }
@@ -81,7 +81,7 @@ package struct TrustGrant: Hashable, Sendable {
 
     /// Returns why the grant is unusable, or nil if it contains an unexpired issuer certificate for `key` that a root of its
     /// bundle has signed.
-    package func objection(to key: SigningPublicKey, at now: WallTime) -> String? {
+    package func validationError(to key: SigningPublicKey, at now: WallTime) -> String? {
         if issuer.kind != .issuer { return "the grant contains no issuer certificate" }
         if issuer.signingKey != key { return "the grant was issued for another request" }
         if issuer.trustDomain != bundle.trustDomain {

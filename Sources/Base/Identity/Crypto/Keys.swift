@@ -37,7 +37,7 @@ package struct X25519KeyPair: Sendable {
     }
 
     /// Returns the 32-byte Diffie-Hellman shared secret. Throws if it is all zeros, because it then doesn't depend on this key pair.
-    package func agree(with other: X25519PublicKey) throws(CryptoError) -> SecretBytes {
+    package func sharedSecret(with other: X25519PublicKey) throws(CryptoError) -> SecretBytes {
         try SecretBytes(count: 32) { (out) throws(CryptoError) in
             let status = secret.withUnsafeBytes {
                 crypto_scalarmult(

@@ -48,7 +48,7 @@ package struct PassphraseSeal {
     }
 
     /// Decodes a piece's 4-byte length prefix. Returns nil if the length exceeds the maximum.
-    package static func length(_ bytes: [UInt8]) -> Int? {
+    package static func pieceLength(_ bytes: [UInt8]) -> Int? {
         let length = bytes.reduce(0) { $0 << 8 | Int($1) }
         return bytes.count == 4 && length <= pieceBytesMaximum + AEAD.tagByteCount ? length : nil
     }

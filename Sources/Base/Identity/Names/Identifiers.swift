@@ -4,11 +4,11 @@ import Primitives
 
 /// An identifier whose number comes from this sidecar's own counter. An attacker can't choose such numbers to collide, so the
 /// dictionaries on the hot path of each flow don't need SipHash for them.
-package protocol CountedName: Hashable, Sendable {
+package protocol SequentialIdentifier: Hashable, Sendable {
     var number: UInt64 { get }
 }
 
-extension CountedName {
+extension SequentialIdentifier {
     /// Hashes the number with one multiplication. `Dictionary` calls this `Hashable` requirement directly.
     package func _rawHashValue(seed: Int) -> Int {
         let mixed = (number ^ UInt64(truncatingIfNeeded: seed)) &* 0x9E37_79B9_7F4A_7C15
@@ -18,7 +18,7 @@ extension CountedName {
 
 /// Identifies a connection to or from a peer's sidecar. The core logic numbers dialled connections from 1, and the I/O layer
 /// numbers accepted ones from `LinkID.firstAccepted`.
-package struct LinkID: CountedName, Comparable {
+package struct LinkID: SequentialIdentifier, Comparable {
     package let number: UInt64
     package init(number: UInt64) { self.number = number }
     package static let firstAccepted = LinkID(number: 1 << 32)
@@ -27,7 +27,7 @@ package struct LinkID: CountedName, Comparable {
 
 /// Identifies a connection or UDP association of the workload within one sidecar. The I/O layer numbers both incoming and
 /// outgoing flows from 1, and never reuses a number.
-package struct FlowHandle: CountedName, Comparable {
+package struct FlowHandle: SequentialIdentifier, Comparable {
     package let number: UInt64
     package init(number: UInt64) { self.number = number }
     package static func < (left: FlowHandle, right: FlowHandle) -> Bool { left.number < right.number }

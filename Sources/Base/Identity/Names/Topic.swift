@@ -33,7 +33,7 @@ package enum TopicName {
     }
 
     /// Returns whether `topic` is a valid name: it has 1 to 255 bytes, and names a valid workload if it starts with `svc/` or `state/`.
-    package static func isName(_ topic: String) -> Bool {
+    package static func isValidName(_ topic: String) -> Bool {
         (1...Limits.topicNameBytesMaximum).contains(topic.utf8.count)
             && (!(topic.hasPrefix("svc/") || topic.hasPrefix("state/")) || owner(of: topic) != nil)
     }

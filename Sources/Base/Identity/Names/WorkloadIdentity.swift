@@ -10,8 +10,8 @@ package struct WorkloadName: Hashable, Sendable, Comparable, CustomStringConvert
     /// Throws unless both parts are lower-case DNS labels (RFC 1123). Also rejects the name `state` and namespaces that begin
     /// with `v--`, which are reserved in the mesh's DNS names.
     package init(namespace: String, name: String) throws(IdentityError) {
-        guard WorkloadName.isLabel(namespace) else { throw .invalidLabel(namespace) }
-        guard WorkloadName.isLabel(name) else { throw .invalidLabel(name) }
+        guard WorkloadName.isDNSLabel(namespace) else { throw .invalidLabel(namespace) }
+        guard WorkloadName.isDNSLabel(name) else { throw .invalidLabel(name) }
         guard name != "state" else { throw .reserved(name) }
         guard !namespace.hasPrefix("v--") else { throw .reserved(namespace) }
         self.namespace = namespace
@@ -25,7 +25,7 @@ package struct WorkloadName: Hashable, Sendable, Comparable, CustomStringConvert
     }
 
     /// Returns whether `text` is a DNS label: 1 to 63 characters from a–z, 0–9 and `-`, that neither begins nor ends with `-`.
-    package static func isLabel(_ text: String) -> Bool {
+    package static func isDNSLabel(_ text: String) -> Bool {
         let bytes = Array(text.utf8)
         guard (1...Limits.nameBytesMaximum).contains(bytes.count),
             bytes.first != UInt8(ascii: "-"), bytes.last != UInt8(ascii: "-")
@@ -65,12 +65,12 @@ package struct SPIFFEIdentity: Hashable, Sendable, CustomStringConvertible {
         guard text.hasPrefix(scheme) else { throw .invalidSPIFFE(text) }
         let parts = text.dropFirst(scheme.count).split(separator: "/", omittingEmptySubsequences: false)
             .map(String.init)
-        guard let domain = parts.first, TrustDomain.isName(domain) else { throw .invalidSPIFFE(text) }
+        guard let domain = parts.first, TrustDomain.isValidName(domain) else { throw .invalidSPIFFE(text) }
         if parts.count == 5, parts[1] == "ns", parts[3] == "w" {
             self.init(
                 trustDomain: domain,
                 subject: .workload(try WorkloadName(namespace: parts[2], name: parts[4])))
-        } else if parts.count == 3, parts[1] == "host", WorkloadName.isLabel(parts[2]) {
+        } else if parts.count == 3, parts[1] == "host", WorkloadName.isDNSLabel(parts[2]) {
             self.init(trustDomain: domain, subject: .host(parts[2]))
         } else {
             throw .invalidSPIFFE(text)
@@ -92,10 +92,10 @@ package struct SPIFFEIdentity: Hashable, Sendable, CustomStringConvertible {
 
 package enum TrustDomain {
     /// Returns whether `text` is a valid trust domain name: 1 to 255 bytes of DNS labels joined by dots.
-    package static func isName(_ text: String) -> Bool {
+    package static func isValidName(_ text: String) -> Bool {
         text.utf8.count <= 255
             && text.split(separator: ".", omittingEmptySubsequences: false)
-                .allSatisfy { WorkloadName.isLabel(String($0)) }
+                .allSatisfy { WorkloadName.isDNSLabel(String($0)) }
     }
 }
 
@@ -153,7 +153,7 @@ package struct IdentityPattern: Hashable, Sendable, CustomStringConvertible {
 
     private static func part(_ text: String, in whole: String) throws(IdentityError) -> Part {
         if text == "*" { return .any }
-        guard WorkloadName.isLabel(text) else { throw .invalidPattern(whole) }
+        guard WorkloadName.isDNSLabel(text) else { throw .invalidPattern(whole) }
         return .exactly(text)
     }
 

@@ -30,12 +30,12 @@ package enum Confinement {
         attempt("disable core dumps", setrlimit(__rlimit_resource_t(RLIMIT_CORE.rawValue), &none))
         attempt("drop capabilities", mesh_keep_capabilities(capabilities))
         attempt("forbid new privileges", mesh_set_no_new_privileges())
-        attempt("filter system calls", filter(calls))
+        attempt("filter system calls", installSeccompFilter(calls))
         return failures
     }
 
-    private static func filter(_ calls: [SystemCall]) -> Int32 {
-        let rules = calls.map(\.rule)
+    private static func installSeccompFilter(_ calls: [SystemCall]) -> Int32 {
+        let rules = calls.map(\.seccompRule)
         return mesh_seccomp_allow_or_die(rules, rules.count)
     }
 }

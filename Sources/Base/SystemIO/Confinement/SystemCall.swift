@@ -11,33 +11,33 @@ import Glibc
 
 package struct SystemCall: Sendable {
     /// A condition on a system call argument. Only the argument's lower 32 bits are compared.
-    package struct Argument: Sendable {
+    package struct ArgumentCondition: Sendable {
         let index: Int32
         /// The mask of the bits to compare, and the value that they must have.
         let mask: UInt32
         let value: UInt32
 
-        package static func `is`(_ index: Int32, _ value: Int32) -> Argument {
-            Argument(index: index, mask: .max, value: UInt32(bitPattern: value))
+        package static func `is`(_ index: Int32, _ value: Int32) -> ArgumentCondition {
+            ArgumentCondition(index: index, mask: .max, value: UInt32(bitPattern: value))
         }
         /// Requires the argument at `index` to have all of `bits` set.
-        package static func has(_ index: Int32, _ bits: Int32) -> Argument {
-            Argument(index: index, mask: UInt32(bitPattern: bits), value: UInt32(bitPattern: bits))
+        package static func has(_ index: Int32, _ bits: Int32) -> ArgumentCondition {
+            ArgumentCondition(index: index, mask: UInt32(bitPattern: bits), value: UInt32(bitPattern: bits))
         }
         /// Requires the argument at `index` to have none of `bits` set.
-        package static func lacks(_ index: Int32, _ bits: Int32) -> Argument {
-            Argument(index: index, mask: UInt32(bitPattern: bits), value: 0)
+        package static func lacks(_ index: Int32, _ bits: Int32) -> ArgumentCondition {
+            ArgumentCondition(index: index, mask: UInt32(bitPattern: bits), value: 0)
         }
         /// Requires the given socket type, ignoring the SOCK_CLOEXEC and SOCK_NONBLOCK flags.
-        package static func type(_ type: __socket_type) -> Argument {
+        package static func type(_ type: __socket_type) -> ArgumentCondition {
             let flags = SOCK_CLOEXEC.rawValue | SOCK_NONBLOCK.rawValue
-            return Argument(index: 1, mask: ~flags, value: type.rawValue)
+            return ArgumentCondition(index: 1, mask: ~flags, value: type.rawValue)
         }
     }
 
     package let name: StaticString
     let number: Int32
-    let arguments: [Argument]
+    let arguments: [ArgumentCondition]
     /// A human-readable description of the allowed arguments.
     package let extent: StaticString?
     package let reason: StaticString
@@ -46,7 +46,8 @@ package struct SystemCall: Sendable {
     ///   - arguments: at most three conditions, all of which must hold. Several entries for one call are alternatives.
     ///   - extent: a human-readable description of the conditions.
     package init(
-        _ name: StaticString, _ number: Int32, _ arguments: Argument..., only extent: StaticString? = nil,
+        _ name: StaticString, _ number: Int32, _ arguments: ArgumentCondition...,
+        only extent: StaticString? = nil,
         because reason: StaticString
     ) {
         self.name = name
@@ -56,7 +57,7 @@ package struct SystemCall: Sendable {
         self.reason = reason
     }
 
-    var rule: mesh_syscall_rule {
+    var seccompRule: mesh_syscall_rule {
         var rule = mesh_syscall_rule()
         rule.number = number
         rule.conditions = arguments.count

@@ -49,7 +49,7 @@ package struct DeliverySocket {
     }
 
     /// Returns whether a datagram was refused since the last call. For a local destination, the refusal arrives during the send.
-    package func takeRefusal() -> Bool { Socket.failure(of: descriptor) == ECONNREFUSED }
+    package func takeRefusal() -> Bool { Socket.pendingError(of: descriptor) == ECONNREFUSED }
 
     /// Drains the socket's error queue, whose entries would keep the socket readable.
     package func clearErrors() {

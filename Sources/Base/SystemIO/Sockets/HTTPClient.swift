@@ -20,11 +20,11 @@ package enum HTTPClient {
             unsent = request[...]
         }
 
-        fileprivate var source: Poll.Source {
+        fileprivate var pollSource: Poll.Source {
             Poll.Source(socket, events: unsent.isEmpty ? POLLIN : POLLIN | POLLOUT)
         }
 
-        fileprivate mutating func proceed(_ buffer: inout [UInt8]) {
+        fileprivate mutating func sendAndReceive(_ buffer: inout [UInt8]) {
             if !unsent.isEmpty { send() }
             let count = recv(socket, &buffer, buffer.count, Int32(MSG_DONTWAIT))
             if count > 0 {
@@ -62,11 +62,11 @@ package enum HTTPClient {
         var open = Array(calls.indices)
         var buffer = [UInt8](repeating: 0, count: 65_536)
         while !open.isEmpty, case let left = deadline?.millisecondsLeft ?? -1, left != 0 {
-            var sources = open.map { calls[$0].source }
+            var sources = open.map { calls[$0].pollSource }
             guard Poll.wait(for: &sources, milliseconds: left) != .failed else { break }
             open = zip(open, sources).compactMap { index, source in
                 guard source.isReady else { return index }
-                calls[index].proceed(&buffer)
+                calls[index].sendAndReceive(&buffer)
                 return calls[index].hasEnded || isEnough(calls[index].received) ? nil : index
             }
         }

@@ -73,9 +73,9 @@ extension Poll {
     struct Deadline {
         private let end: Int
 
-        init(milliseconds: Int) { end = MonotonicTime.awakeMilliseconds() + milliseconds }
+        init(milliseconds: Int) { end = MonotonicTime.millisecondsExcludingSuspend() + milliseconds }
 
-        var millisecondsLeft: Int { max(0, end - MonotonicTime.awakeMilliseconds()) }
+        var millisecondsLeft: Int { max(0, end - MonotonicTime.millisecondsExcludingSuspend()) }
 
     }
 }

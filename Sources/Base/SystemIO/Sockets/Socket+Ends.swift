@@ -21,7 +21,7 @@ extension Socket {
     }
 
     /// Sends a FIN after the queued bytes. The kernel delivers both even if this process dies.
-    package static func finish(_ socket: Int32) {
+    package static func shutDownWriting(_ socket: Int32) {
         resetOnClose(socket, false)
         shutdown(socket, Int32(SHUT_WR))
     }

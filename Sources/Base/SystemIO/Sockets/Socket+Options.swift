@@ -40,7 +40,9 @@ extension Socket {
     package static func value(_ option: Option, of socket: Int32) -> Int32? { read(Int32(0), option, socket) }
 
     /// Returns and clears the socket's pending error: the errno that ended the connection or the attempt to connect, or 0 for none.
-    package static func failure(of socket: Int32) -> Int32 { value(.general(SO_ERROR), of: socket) ?? errno }
+    package static func pendingError(of socket: Int32) -> Int32 {
+        value(.general(SO_ERROR), of: socket) ?? errno
+    }
 
     // MARK: Timeouts of blocking sockets
 
@@ -79,14 +81,14 @@ extension Socket {
     }
 
     /// Returns the process id and user id of the peer of a Unix socket.
-    package static func peer(of socket: Int32) -> (process: pid_t, user: uid_t)? {
+    package static func peerCredentials(of socket: Int32) -> (process: pid_t, user: uid_t)? {
         var process: pid_t = 0
         var user: uid_t = 0
         return mesh_peer_credentials(socket, &process, &user) == 0 ? (process, user) : nil
     }
 
     package static func peerIsOwnUserOrRoot(_ socket: Int32) -> Bool {
-        peer(of: socket).map { $0.user == geteuid() || $0.user == 0 } ?? false
+        peerCredentials(of: socket).map { $0.user == geteuid() || $0.user == 0 } ?? false
     }
 
     private static func write(_ value: some BitwiseCopyable, _ option: Option, _ socket: Int32) -> Bool {

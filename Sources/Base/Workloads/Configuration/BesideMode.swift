@@ -23,7 +23,7 @@ package enum BesideMode {
 
     /// Returns the source address that the program sees for a caller: 127.199.0.0/16 with the last 16 bits of the caller's
     /// virtual address.
-    package static func source(for address: IPAddress) -> IPAddress {
+    package static func sourceAddress(for address: IPAddress) -> IPAddress {
         IPAddress(v4: 0x7FC7_0000 | (address.v4 ?? 1) & 0xFFFF)
     }
 
@@ -50,7 +50,7 @@ package enum BesideMode {
     }
 
     /// Returns log lines that state the address at which the program reaches each callee.
-    package static func callAddresses(of configuration: WorkloadConfiguration) -> [String] {
+    package static func describeCallAddresses(of configuration: WorkloadConfiguration) -> [String] {
         configuration.publish.compactMap { line in
             guard let callee = line.callee, let address = line.address else { return nil }
             // Warn about a shared port, because the kernel doesn't let a program listen on 0.0.0.0 if any address has a listener
@@ -110,7 +110,7 @@ package enum BesideMode {
         guard configuration.isNamed else {
             throw ConfigurationError("--beside requires a workload name", fix: "add --name NAME")
         }
-        guard !configuration.servesWhatListens else {
+        guard !configuration.servesDetectedPorts else {
             throw ConfigurationError(
                 "--beside cannot tell the program's ports from those of other processes",
                 fix: "list each port, as in --serve 8080")

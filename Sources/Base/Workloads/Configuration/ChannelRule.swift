@@ -52,7 +52,7 @@ package struct ChannelRule: Hashable, Sendable {
     }
 
     /// Whether the rule applies to another workload. It never applies to `own`, whose replicas get every channel.
-    package func covers(_ workload: WorkloadName, own: WorkloadName) -> Bool {
+    package func applies(_ workload: WorkloadName, own: WorkloadName) -> Bool {
         workload != own && (peers?.matches(workload) ?? (workload.namespace == own.namespace))
     }
 
@@ -65,7 +65,7 @@ package struct ChannelRule: Hashable, Sendable {
 
     /// The literal prefix that all of the rule's channels share: the name through its first `.`, `:` or `/`, or the whole name if
     /// it has none. Nil if a wildcard or escape comes first. Two rules with different prefixes have no channel in common.
-    package var firstPart: [UInt8]? {
+    package var literalPrefix: [UInt8]? {
         let bytes = Array(channels.utf8)
         for (index, byte) in bytes.enumerated() {
             switch byte {
@@ -83,7 +83,7 @@ extension WorkloadConfiguration {
 
     /// Returns the channel patterns of the rules that apply to `peer`.
     package func channels(of rules: [ChannelRule], for peer: WorkloadName) -> [String] {
-        rules.filter { $0.covers(peer, own: workload) }.map(\.channels)
+        rules.filter { $0.applies(peer, own: workload) }.map(\.channels)
     }
 }
 

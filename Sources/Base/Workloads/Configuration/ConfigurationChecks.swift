@@ -15,36 +15,36 @@ extension WorkloadConfiguration {
     /// Returns all contradictions between keys; empty if the configuration can run. The launcher checks again after adding its flags.
     package func contradictions() -> [Contradiction] {
         var found: [Contradiction] = []
-        found += repeated("serves", serves.map(\.description))
-        found += repeated(
+        found += duplicateEntryErrors("serves", serves.map(\.description))
+        found += duplicateEntryErrors(
             "accepts", accepts.map { $0.requests.isEmpty ? "\($0.from)" : $0.spellingWithRequests })
-        found += repeated(
+        found += duplicateEntryErrors(
             "calls", calls.map { call in call.target.description + (call.port.map { ":\($0)" } ?? "") })
-        found += repeated("egress", egress.map(\.spelling))
-        found += repeated("sockets", sockets)
-        found += repeated("run-directories", runDirectories)
-        found += repeated("listen", listen)
-        found += repeated("advertise", advertise)
-        found += foreignPorts()
+        found += duplicateEntryErrors("egress", egress.map(\.spelling))
+        found += duplicateEntryErrors("sockets", sockets)
+        found += duplicateEntryErrors("run-directories", runDirectories)
+        found += duplicateEntryErrors("listen", listen)
+        found += duplicateEntryErrors("advertise", advertise)
+        found += unservedPortErrors()
         found += httpContradictions()
-        found += publishedTwice()
-        found += publishedUncalled()
-        found += programsWithout()
-        found += withoutImage()
-        found += withoutTime()
-        found += withoutTag()
-        if let error = placement.contradiction {
+        found += duplicatePublishErrors()
+        found += publishTargetErrors()
+        found += programContradictions()
+        found += missingImageErrors()
+        found += missingTimeErrors()
+        found += missingImageTagErrors()
+        if let error = placement.autoscalingError {
             found.append(Contradiction(key: "instances", index: 0, error: error))
         }
         if let error = placement.data.backup?.contradiction {
             found.append(Contradiction(key: "backup", index: 0, error: error))
         }
-        found += channelsWithout()
+        found += channelContradictions()
         return found
     }
 
     /// Returns warnings about values that are valid, but probably don't mean what their author intended.
-    package func doubts() -> [Contradiction] {
+    package func warnings() -> [Contradiction] {
         var found: [Contradiction] = []
         for (index, accept) in accepts.enumerated() {
             guard case .exactly(let name) = accept.from.name,
@@ -70,8 +70,8 @@ extension WorkloadConfiguration {
                         "egress matches only a host literally named \(host)",
                         fix: "write public for everything but private addresses")))
         }
-        found += publishedPorts()
-        found += httpDoubts()
+        found += portAsChannelWarnings()
+        found += httpWarnings()
         if consistency == .strong, placement.count == .number(2) {
             found.append(
                 Contradiction(
@@ -91,7 +91,7 @@ extension WorkloadConfiguration {
         return found
     }
 
-    func repeated(_ key: String, _ entries: [String]) -> [Contradiction] {
+    func duplicateEntryErrors(_ key: String, _ entries: [String]) -> [Contradiction] {
         var seen: Set<String> = []
         var found: [Contradiction] = []
         for (index, entry) in entries.enumerated() where !seen.insert(entry).inserted {
@@ -112,8 +112,8 @@ extension WorkloadConfiguration {
     }
 
     /// Returns the contradictions in the `programs` and `ends` keys.
-    private func programsWithout() -> [Contradiction] {
-        var found = repeated("programs", programs.map(\.name))
+    private func programContradictions() -> [Contradiction] {
+        var found = duplicateEntryErrors("programs", programs.map(\.name))
         func add(_ key: String, _ what: String, _ fix: String) {
             found.append(Contradiction(key: key, index: 0, error: ConfigurationError(what, fix: fix)))
         }
@@ -144,7 +144,7 @@ extension WorkloadConfiguration {
                 "programs", "\(program.name) runs on the host, but \(other.name) runs in an image",
                 "give \(program.name) an image too, or set image for the whole workload")
         }
-        if Need.circle(among: needsOfPrograms) != nil {
+        if StartDependency.dependencyCycle(among: programDependencies) != nil {
             add(
                 "programs", "the programs have a dependency cycle",
                 "remove one of the needs")
@@ -161,19 +161,19 @@ extension WorkloadConfiguration {
         return found
     }
 
-    private var needsOfPrograms: [WorkloadName: [Need]] {
-        var needs: [WorkloadName: [Need]] = [:]
+    private var programDependencies: [WorkloadName: [StartDependency]] {
+        var needs: [WorkloadName: [StartDependency]] = [:]
         func name(_ text: String) -> WorkloadName? { try? WorkloadName(namespace: "default", name: text) }
         for program in programs {
             guard let own = name(program.name) else { continue }
             needs[own] = program.needs.compactMap { need in
-                name(need.name).map { Need(workload: $0, condition: .started) }
+                name(need.name).map { StartDependency(workload: $0, condition: .started) }
             }
         }
         return needs
     }
 
-    private func withoutTime() -> [Contradiction] {
+    private func missingTimeErrors() -> [Contradiction] {
         [("schedule", schedule), ("update", placement.update)].filter { !$1.isSet && $1 != Schedule() }.map {
             key, _ in
             let error = ConfigurationError("\(key) has no time", fix: "add at: \"0 3 * * *\"")
@@ -181,7 +181,7 @@ extension WorkloadConfiguration {
         }
     }
 
-    private func withoutTag() -> [Contradiction] {
+    private func missingImageTagErrors() -> [Contradiction] {
         guard placement.update.isSet, images.allSatisfy({ $0.name.contains("@") }) else { return [] }
         let error = ConfigurationError(
             "update requires an image that is referenced by tag",
@@ -190,13 +190,13 @@ extension WorkloadConfiguration {
     }
 
     /// Returns an error for each setting that requires an image, if the configuration has none.
-    private func withoutImage() -> [Contradiction] {
+    private func missingImageErrors() -> [Contradiction] {
         guard image.name.isEmpty else { return [] }
         var found: [Contradiction] = []
         func add(_ key: String, _ error: ConfigurationError) {
             found.append(Contradiction(key: key, index: 0, error: error))
         }
-        if let refusal = user.hostRefusal { add("user", refusal) }
+        if let refusal = user.errorForHostProgram { add("user", refusal) }
         for case .path(let path, let target, _) in image.devices where target != path {
             add(
                 "devices",
@@ -206,7 +206,7 @@ extension WorkloadConfiguration {
         }
         for (key, isThere) in [
             ("entrypoint", !image.entrypoint.isEmpty), ("volumes", !image.volumes.isEmpty),
-            ("hostname", !image.hostName.isEmpty && leader == nil),
+            ("hostname", !image.hostName.isEmpty && primaryProgram == nil),
             ("capabilities", !image.capabilities.isEmpty),
             ("read-only", image.isReadOnly),
         ] where isThere {
@@ -220,10 +220,10 @@ extension WorkloadConfiguration {
         return found
     }
 
-    private func publishedTwice() -> [Contradiction] {
+    private func duplicatePublishErrors() -> [Contradiction] {
         var found =
             publish.count > Limits.configurationListMaximum
-            ? repeated("publish", publish.map(\.spelling)) : []
+            ? duplicateEntryErrors("publish", publish.map(\.spelling)) : []
         for (index, publication) in publish.enumerated() {
             guard let first = publish[..<index].first(where: { $0.collides(with: publication) }) else {
                 continue
@@ -239,11 +239,11 @@ extension WorkloadConfiguration {
         return found
     }
 
-    private func foreignPorts() -> [Contradiction] {
+    private func unservedPortErrors() -> [Contradiction] {
         // Skip the check without an explicit list in `serves`, because the program's listening sockets then decide which ports
         // are served.
         guard !serves.isEmpty, !serves.contains(.any) else { return [] }
-        let served = servedNumbers
+        let served = servedPortNumbers
         var found: [Contradiction] = []
         for (index, accept) in accepts.enumerated() {
             for port in accept.ports where !served.contains(port) {
@@ -263,7 +263,7 @@ extension WorkloadConfiguration {
 extension WorkloadConfiguration {
     /// Returns the keys whose values differ in `other`, and whose changes are handled as `change`.
     package func keysChanged(
-        _ change: ConfigurationKey.Change, in other: WorkloadConfiguration
+        _ change: ConfigurationKey.ChangeHandling, in other: WorkloadConfiguration
     ) -> [String] {
         ConfigurationKey.all.filter { $0.change == change && $0.differs(self, other) }.map(\.name)
     }
@@ -277,12 +277,12 @@ extension WorkloadConfiguration {
         // Adding the first channels needs a restart, because a workload without state has no `state.mesh` to serve them.
         let begins = !keepsState && !hasState && other.hasState && consistency == other.consistency
         return keysChanged(.fixed, in: other) + (begins ? ["the first of publishes and subscribes"] : [])
-            + (namesOfAddresses == other.namesOfAddresses ? [] : ["names"])
+            + (addressAliases == other.addressAliases ? [] : ["names"])
             + (httpProgramPorts == other.httpProgramPorts ? [] : ["the http ports of serves"])
     }
 
     /// The aliases in `names` that map to IP addresses. They are written to the program's /etc/hosts.
-    private var namesOfAddresses: [KnownName] {
+    private var addressAliases: [NameAlias] {
         names.filter { if case .address = $0.target { true } else { false } }
     }
 

@@ -47,34 +47,34 @@ extension WorkloadConfiguration.User {
                 (1...32).contains(part.utf8.count) && part.utf8.first != UInt8(ascii: "-")
                     && part.utf8.allSatisfy { NetworkLiteral.isAlphanumeric($0) || "_-.".utf8.contains($0) }
             }
-        guard isName else { throw WorkloadConfiguration.User.refusal(text) }
+        guard isName else { throw WorkloadConfiguration.User.invalidUserError(text) }
         self.init(spelling: text)
     }
 
-    fileprivate static func refusal(_ text: String) -> ConfigurationError {
+    fileprivate static func invalidUserError(_ text: String) -> ConfigurationError {
         ConfigurationError(
             "user \"\(text)\" is not the name of a Unix user",
             fix: "write auto, keep, root or a user's name (not its number)")
     }
 
     /// The reason why this user is invalid for a program without an image; nil if it is valid.
-    var hostRefusal: ConfigurationError? {
+    var errorForHostProgram: ConfigurationError? {
         guard case .named(let name) = self, let first = name.utf8.first else { return nil }
         let isNumber = (UInt8(ascii: "0")...UInt8(ascii: "9")).contains(first)
-        return isNumber || name.contains(":") ? WorkloadConfiguration.User.refusal(name) : nil
+        return isNumber || name.contains(":") ? WorkloadConfiguration.User.invalidUserError(name) : nil
     }
 }
 
 package enum ConfigurationGrammar {
     /// Parses a decimal port number from 1 to 65,535.
     package static func port(_ text: String) throws(ConfigurationError) -> UInt16 {
-        guard let port = plainPort(text) else {
-            throw ConfigurationError("\"\(text)\" is not a port", fix: portFix(text))
+        guard let port = decimalPort(text) else {
+            throw ConfigurationError("\"\(text)\" is not a port", fix: portAdvice(text))
         }
         return port
     }
 
-    private static func plainPort(_ text: some StringProtocol) -> UInt16? {
+    private static func decimalPort(_ text: some StringProtocol) -> UInt16? {
         guard text.utf8.allSatisfy({ (UInt8(ascii: "0")...UInt8(ascii: "9")).contains($0) }) else {
             return nil
         }
@@ -82,9 +82,9 @@ package enum ConfigurationGrammar {
     }
 
     /// Returns advice for an invalid port, with specific hints for other tools' syntax: `8080/tcp`, `8000-8010`, `8080:80`.
-    private static func portFix(_ text: String) -> String {
+    private static func portAdvice(_ text: String) -> String {
         func ports(_ separator: Character) -> [UInt16]? {
-            let parts = text.split(separator: separator, omittingEmptySubsequences: false).map(plainPort)
+            let parts = text.split(separator: separator, omittingEmptySubsequences: false).map(decimalPort)
             return parts.count > 1 && !parts.contains(nil) ? parts.compactMap { $0 } : nil
         }
         if ports("-") != nil { return "list each port, because ranges aren't supported here" }
@@ -92,7 +92,8 @@ package enum ConfigurationGrammar {
             return "write \(port) if the program listens on that port, because ports can't be mapped here"
         }
         let parts = text.split(separator: "/", omittingEmptySubsequences: false)
-        if parts.count == 2, let port = plainPort(parts[0]), FlowProtocol(named: parts[1].lowercased()) != nil
+        if parts.count == 2, let port = decimalPort(parts[0]),
+            FlowProtocol(named: parts[1].lowercased()) != nil
         {
             return "write only \(port), which covers both tcp and udp"
         }
@@ -114,7 +115,7 @@ package enum ConfigurationGrammar {
     /// - Parameters:
     ///   - key: the config key, for the error message.
     ///   - fix: the error's advice, which lists the valid values.
-    static func word<Word: RawRepresentable<String>>(
+    static func parseKeyword<Word: RawRepresentable<String>>(
         _ text: String, of key: String, fix: String
     ) throws(ConfigurationError) -> Word {
         guard let word = Word(rawValue: text.lowercased()) else {
@@ -125,13 +126,13 @@ package enum ConfigurationGrammar {
 
     package static func datapath(_ text: String) throws(ConfigurationError) -> WorkloadConfiguration.Datapath
     {
-        try word(text, of: "datapath", fix: "use auto, veth or slirp")
+        try parseKeyword(text, of: "datapath", fix: "use auto, veth or slirp")
     }
 
     package static func consistency(
         _ text: String
     ) throws(ConfigurationError) -> WorkloadConfiguration.Consistency {
-        try word(text, of: "consistency", fix: "use strong, eventual, witness or none")
+        try parseKeyword(text, of: "consistency", fix: "use strong, eventual, witness or none")
     }
 
     package static func replicas(_ text: String) throws(ConfigurationError) -> UInt64 {
@@ -145,13 +146,13 @@ package enum ConfigurationGrammar {
 
     package static func fsync(_ text: String) throws(ConfigurationError) -> WorkloadConfiguration.State.Fsync
     {
-        try word(text, of: "fsync", fix: "use always, interval or none")
+        try parseKeyword(text, of: "fsync", fix: "use always, interval or none")
     }
 
     package static func conditional(
         _ text: String
-    ) throws(ConfigurationError) -> WorkloadConfiguration.State.Conditional {
-        try word(text, of: "conditional", fix: "use allow, warn or deny")
+    ) throws(ConfigurationError) -> WorkloadConfiguration.State.ConditionalCommandPolicy {
+        try parseKeyword(text, of: "conditional", fix: "use allow, warn or deny")
     }
 
     /// Validates a workload version: 1 to `Limits.versionBytesMaximum` bytes, without control characters.
@@ -169,10 +170,10 @@ package enum ConfigurationGrammar {
         return text
     }
 
-    /// Parses a namespace, normalized by `MeshNames.dashed`.
+    /// Parses a namespace, normalized by `MeshNames.replacingUnderscores`.
     package static func namespace(_ text: String) throws(ConfigurationError) -> String {
-        let name = MeshNames.dashed(text)
-        guard WorkloadName.isLabel(name) else { throw label(text, "namespace") }
+        let name = MeshNames.replacingUnderscores(text)
+        guard WorkloadName.isDNSLabel(name) else { throw invalidLabelError(text, "namespace") }
         guard !name.hasPrefix("v--") else {
             throw ConfigurationError(
                 "namespace \"\(name)\" starts with v--, which is reserved for versions in names",
@@ -185,8 +186,12 @@ package enum ConfigurationGrammar {
         namespace: String, name: String
     ) throws(ConfigurationError) -> WorkloadName {
         let namespace = try self.namespace(namespace)
-        guard WorkloadName.isLabel(MeshNames.dashed(name)) else { throw label(name, "workload") }
-        guard let workload = try? WorkloadName(namespace: namespace, name: MeshNames.dashed(name)) else {
+        guard WorkloadName.isDNSLabel(MeshNames.replacingUnderscores(name)) else {
+            throw invalidLabelError(name, "workload")
+        }
+        guard
+            let workload = try? WorkloadName(namespace: namespace, name: MeshNames.replacingUnderscores(name))
+        else {
             throw ConfigurationError(
                 "the workload name \"\(name)\" is reserved", fix: "choose another name")
         }
@@ -198,7 +203,7 @@ package enum ConfigurationGrammar {
         _ text: String, allowsAnyAddress: Bool
     ) throws(ConfigurationError) -> String {
         var fix = "write address:port, such as 192.0.2.7:7400 or [2001:db8::7]:7400"
-        let port = text.split(separator: ":").last.flatMap(plainPort)
+        let port = text.split(separator: ":").last.flatMap(decimalPort)
         if allowsAnyAddress, let port, [":\(port)", "*:\(port)", "\(port)"].contains(text) {
             fix = "write 0.0.0.0:\(port) for all addresses"
         } else if let port, text == "localhost:\(port)" {
@@ -265,16 +270,16 @@ package enum ConfigurationGrammar {
     }
 
     /// Returns advice that suggests a valid name, such as `my-web` for `My_Web`, or nil if none can be derived from the text.
-    static func labelFix(_ text: String) -> String? {
+    static func labelAdvice(_ text: String) -> String? {
         let label = String(text.lowercased().map { "_. ".contains($0) ? "-" : $0 })
-        return WorkloadName.isLabel(label)
+        return WorkloadName.isDNSLabel(label)
             ? "write \(label), because a name may contain only a-z, 0-9 and -" : nil
     }
 
-    private static func label(_ text: String, _ what: String) -> ConfigurationError {
+    private static func invalidLabelError(_ text: String, _ what: String) -> ConfigurationError {
         ConfigurationError(
             "\(what) \"\(text)\" is not a DNS label",
-            fix: labelFix(text)
+            fix: labelAdvice(text)
                 ?? "use 1 to \(Limits.nameBytesMaximum) characters (a-z, 0-9, -), with no - at either end"
         )
     }

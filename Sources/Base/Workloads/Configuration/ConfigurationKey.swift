@@ -13,7 +13,7 @@ import Primitives
 
 package struct ConfigurationKey: Sendable {
     /// The syntax of a value in the config file.
-    package enum Form: Sendable {
+    package enum ValueSyntax: Sendable {
         /// `mesh: 1`, which every file begins with.
         case schema
         case workload
@@ -43,7 +43,7 @@ package struct ConfigurationKey: Sendable {
     }
 
     /// How a changed value is handled while the workload runs.
-    package enum Change: Sendable {
+    package enum ChangeHandling: Sendable {
         /// `mesh reload` applies the value to the running workload.
         case live
         /// Changing the value requires a restart, and a reload rejects the change.
@@ -71,12 +71,13 @@ package struct ConfigurationKey: Sendable {
         }
     }
 
-    package typealias Reader =
-        @Sendable (String, ConfigurationNames, inout WorkloadConfiguration) throws(ConfigurationError) -> Void
+    package typealias ValueParser =
+        @Sendable (String, NameResolutionContext, inout WorkloadConfiguration) throws(ConfigurationError) ->
+        Void
 
     package let name: String
-    package let form: Form
-    package let change: Change
+    package let form: ValueSyntax
+    package let change: ChangeHandling
     package let flag: Flag?
     /// An example value as written in the config file; for a list, one entry.
     package let example: String
@@ -84,7 +85,7 @@ package struct ConfigurationKey: Sendable {
     package let explanation: String
 
     /// Parses a string into the configuration, either as the key's single value or as one more entry of its list.
-    package let read: Reader
+    package let read: ValueParser
     package let value: @Sendable (WorkloadConfiguration) -> ConfigurationValue
     package let differs: @Sendable (WorkloadConfiguration, WorkloadConfiguration) -> Bool
     /// Copies the key's value from the first configuration to the second.
@@ -104,16 +105,16 @@ package struct ConfigurationKey: Sendable {
     }
 
     /// The separator inside a list entry: `=` in `TZ=UTC`, `:` in `db:5432`.
-    package var joint: String { example.first { "=:".contains($0) } == "=" ? "=" : ":" }
+    package var entrySeparator: String { example.first { "=:".contains($0) } == "=" ? "=" : ":" }
 
     /// Whether the key's values contain workload names.
-    package var namesWorkloads: Bool { name == "calls" || form == .callers || form == .channels }
+    package var containsWorkloadNames: Bool { name == "calls" || form == .callers || form == .channels }
 
     package static func named(_ name: String) -> ConfigurationKey? { all.first { $0.name == name } }
 }
 
 /// The context in which a configuration's names are resolved.
-package struct ConfigurationNames: Sendable {
+package struct NameResolutionContext: Sendable {
     package let namespace: String
     /// The workload's own trust domain, if known.
     package let trustDomain: String?
@@ -134,20 +135,22 @@ package indirect enum ConfigurationValue: Sendable {
 // MARK: - Constructing table rows
 
 extension ConfigurationKey {
-    package var needsStart: Bool { change == .fixed || change == .atNextStart }
+    package var requiresRestart: Bool { change == .fixed || change == .atNextStart }
 
     typealias Field<Value> = any WritableKeyPath<WorkloadConfiguration, Value> & Sendable
 
     /// Creates a key whose value is `true`, `false` or `auto`. For `auto`, `mesh apply` decides, and stores its decision next to
     /// the deployment order's config.
-    static func decision(_ name: String, _ field: Field<Bool?>, _ change: Change, _ explanation: String)
+    static func optionalBoolean(
+        _ name: String, _ field: Field<Bool?>, _ change: ChangeHandling, _ explanation: String
+    )
         -> ConfigurationKey
     {
         var key: ConfigurationKey = single(
             name, field, change, example: "true", explanation,
             value: { .text($0.map { $0 ? "true" : "false" } ?? "auto") },
             read: { (text, _) throws(ConfigurationError) in
-                text.lowercased() == "auto" ? nil : try ConfigurationGrammar.flag(text, of: name)
+                text.lowercased() == "auto" ? nil : try ConfigurationGrammar.boolean(text, of: name)
             })
         key.isWrittenOnlyIfSet = true
         return key
@@ -155,9 +158,10 @@ extension ConfigurationKey {
 
     /// Creates a key with a single value. If the key is given twice, the later value wins.
     static func single<Value: Equatable & Sendable>(
-        _ name: String, _ field: Field<Value>, form: Form = .text, _ change: Change, _ flag: Flag? = nil,
+        _ name: String, _ field: Field<Value>, form: ValueSyntax = .text, _ change: ChangeHandling,
+        _ flag: Flag? = nil,
         example: String, _ explanation: String, value: @escaping @Sendable (Value) -> ConfigurationValue,
-        read: @escaping @Sendable (String, ConfigurationNames) throws(ConfigurationError) -> Value
+        read: @escaping @Sendable (String, NameResolutionContext) throws(ConfigurationError) -> Value
     ) -> ConfigurationKey {
         ConfigurationKey(
             name: name, form: form, change: change, flag: flag, example: example, explanation: explanation,
@@ -176,11 +180,12 @@ extension ConfigurationKey {
     ///   - none: a keyword that means an empty list.
     ///   - replaces: returns whether an entry from a flag replaces an entry from the file.
     static func list<Entry: Equatable & Sendable>(
-        _ name: String, _ field: Field<[Entry]>, form: Form = .texts, _ change: Change, _ flag: Flag? = nil,
+        _ name: String, _ field: Field<[Entry]>, form: ValueSyntax = .texts, _ change: ChangeHandling,
+        _ flag: Flag? = nil,
         example: String, _ explanation: String, none: String? = nil,
         value: @escaping @Sendable (Entry) -> ConfigurationValue,
         replaces: @escaping @Sendable (Entry, Entry) -> Bool = { _, _ in false },
-        read: @escaping @Sendable (String, ConfigurationNames) throws(ConfigurationError) -> Entry
+        read: @escaping @Sendable (String, NameResolutionContext) throws(ConfigurationError) -> Entry
     ) -> ConfigurationKey {
         ConfigurationKey(
             name: name, form: form, change: change, flag: flag, example: example, explanation: explanation,

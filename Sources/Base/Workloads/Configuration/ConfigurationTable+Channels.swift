@@ -54,9 +54,9 @@ extension WorkloadConfiguration {
     }
 
     /// Returns the contradictions in the `publishes` and `subscribes` keys.
-    func channelsWithout() -> [Contradiction] {
-        var found = repeated("publishes", publishes.map(\.spelling))
-        found += repeated("subscribes", subscribes.map(\.spelling))
+    func channelContradictions() -> [Contradiction] {
+        var found = duplicateEntryErrors("publishes", publishes.map(\.spelling))
+        found += duplicateEntryErrors("subscribes", subscribes.map(\.spelling))
         if hasChannels, consistency == .witness {
             found.append(
                 Contradiction(
@@ -70,7 +70,7 @@ extension WorkloadConfiguration {
 
     /// Returns warnings for `publishes` entries that look like ports, such as `publishes: [8080]`, whose author probably meant
     /// `publish`.
-    func publishedPorts() -> [Contradiction] {
+    func portAsChannelWarnings() -> [Contradiction] {
         publishes.enumerated().compactMap { index, rule in
             guard rule.peers == nil, (try? Publication(parsing: rule.channels)) != nil else { return nil }
             return Contradiction(

@@ -14,7 +14,7 @@ extension ConfigurationKey {
             """,
             value: { .text($0.isEmpty ? "none" : $0) },
             read: { (text, _) throws(ConfigurationError) in
-                text.lowercased() == "none" ? "" : try ImageName(parsing: text).familiar
+                text.lowercased() == "none" ? "" : try ImageName(parsing: text).shortName
             }),
         .list(
             "entrypoint", \.image.entrypoint, form: .command, .atNextStart, example: "[/entrypoint.sh]",
@@ -32,7 +32,8 @@ extension ConfigurationKey {
             """,
             value: { .text($0) },
             replaces: { $0.prefix { $0 != "=" } == $1.prefix { $0 != "=" } },
-            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.variable(text) }),
+            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.environmentVariable(text)
+            }),
         .single(
             "folder", \.image.directory, .atNextStart,
             Flag("--workdir", "DIR", "the program's working directory"), example: "/srv",
@@ -87,7 +88,7 @@ extension ConfigurationKey {
             "Whether the image's files are read-only, apart from volumes.",
             value: { .text($0 ? "true" : "false") },
             read: { (text, _) throws(ConfigurationError) in
-                try ConfigurationGrammar.flag(text, of: "read-only")
+                try ConfigurationGrammar.boolean(text, of: "read-only")
             }),
         .single(
             "stop-signal", \.image.stopSignal, .atNextStart, example: "SIGQUIT",
@@ -96,7 +97,7 @@ extension ConfigurationKey {
             read: { (text, _) throws(ConfigurationError) in
                 text.lowercased() == "none" ? "" : try ConfigurationGrammar.stopSignal(text)
             }),
-        .decision(
+        .optionalBoolean(
             "init", \.hasInit, .atNextStart,
             "Whether an image's program runs under an init that reaps orphans, instead of as [process "
                 + "1](../guides/images.md#process-1)."
@@ -116,9 +117,9 @@ extension ConfigurationKey {
             value: { .text($0.spelling) },
             replaces: { $0.name == $1.name },
             read: { (text, names) throws(ConfigurationError) in
-                try ConfigurationGrammar.knownName(text, namespace: names.namespace)
+                try ConfigurationGrammar.nameAlias(text, namespace: names.namespace)
             }),
-        .decision(
+        .optionalBoolean(
             "instance-addresses", \.hasInstanceAddresses, .ofKeeping,
             """
             Whether each of several instances has [an address and a name of its own](../guides/networking.md#instances). Services of \
@@ -155,7 +156,7 @@ extension ConfigurationKey {
                 all but one. Workloads with the same `group` are counted together: `{missing: 1, group: db}`.
                 """,
             read: { (text, _, configuration) throws(ConfigurationError) in
-                try InstanceBudget.read(text, into: &configuration.placement.budget)
+                try AvailabilityBudget.read(text, into: &configuration.placement.budget)
             },
             value: { $0.placement.budget?.value ?? .text("none") },
             differs: { $0.placement.budget != $1.placement.budget },
@@ -168,7 +169,7 @@ extension ConfigurationKey {
                 `{memory: 512MiB, processors: 0.5}`. They aren't enforced; see `limits`.
                 """,
             read: { (text, _, configuration) throws(ConfigurationError) in
-                try ConfigurationGrammar.reserve(text, into: &configuration.placement.reserve)
+                try ConfigurationGrammar.parseResourceRequest(text, into: &configuration.placement.reserve)
             },
             value: { configuration in
                 let reserve = configuration.placement.reserve
@@ -184,7 +185,7 @@ extension ConfigurationKey {
             "The hosts on which the workload may run: host names, of which any may match; `!b` for every "
                 + "host but b; or host labels (`disk=ssd`, `disk!=ssd`), of which all must match.",
             value: { .text($0.spelling) },
-            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.condition(text) }),
+            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.hostConstraint(text) }),
         .single(
             "exclusive", \.placement.isExclusive, .ofKeeping, example: "true",
             """
@@ -193,7 +194,7 @@ extension ConfigurationKey {
             """,
             value: { .text($0 ? "true" : "false") },
             read: { (text, _) throws(ConfigurationError) in
-                try ConfigurationGrammar.flag(text, of: "exclusive")
+                try ConfigurationGrammar.boolean(text, of: "exclusive")
             }),
         .single(
             "copies", \.placement.data.copies, .ofKeeping, example: "2",
@@ -221,7 +222,7 @@ extension ConfigurationKey {
             """,
             value: { .text($0 ? "true" : "false") },
             read: { (text, _) throws(ConfigurationError) in
-                try ConfigurationGrammar.flag(text, of: "independent")
+                try ConfigurationGrammar.boolean(text, of: "independent")
             }),
         .single(
             "takeover", \.placement.data.takesOver, .ofKeeping, example: "true",
@@ -232,7 +233,7 @@ extension ConfigurationKey {
             """,
             value: { .text($0 ? "true" : "false") },
             read: { (text, _) throws(ConfigurationError) in
-                try ConfigurationGrammar.flag(text, of: "takeover")
+                try ConfigurationGrammar.boolean(text, of: "takeover")
             }),
         ConfigurationKey(
             name: "backup", form: .pairs, change: .ofKeeping, flag: nil,
@@ -257,18 +258,18 @@ extension ConfigurationKey {
             "Mounts that may start empty on any host, listed by target path. They are neither copied "
                 + "nor backed up.",
             value: { .text($0) },
-            read: { (text, _) throws(ConfigurationError) in try DataSettings.Exceptions.entry(text) }),
+            read: { (text, _) throws(ConfigurationError) in try DataSettings.ExcludedMounts.entry(text) }),
         .list(
             "shared", \.placement.data.exceptions.shared, .ofKeeping, example: "[/media]",
             "Mounts that show the same files on every host that has them, such as a network share. They "
                 + "aren't copied.",
             value: { .text($0) },
-            read: { (text, _) throws(ConfigurationError) in try DataSettings.Exceptions.entry(text) }),
+            read: { (text, _) throws(ConfigurationError) in try DataSettings.ExcludedMounts.entry(text) }),
         .list(
             "local", \.placement.data.exceptions.local, .ofKeeping, example: "[/library]",
             "Mounts that never leave their host, such as a library that is too large to copy. The workload "
                 + "stays on that host.",
             value: { .text($0) },
-            read: { (text, _) throws(ConfigurationError) in try DataSettings.Exceptions.entry(text) }),
+            read: { (text, _) throws(ConfigurationError) in try DataSettings.ExcludedMounts.entry(text) }),
     ]
 }

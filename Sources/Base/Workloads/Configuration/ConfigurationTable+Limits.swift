@@ -19,6 +19,6 @@ extension ConfigurationKey {
             },
             value: \.limits.value,
             differs: { $0.limits != $1.limits }, copy: { $1.limits = $0.limits },
-            extend: { $1.limits.extend(by: $0.limits) })
+            extend: { $1.limits.override(by: $0.limits) })
     ]
 }

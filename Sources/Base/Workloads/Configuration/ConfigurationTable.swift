@@ -115,7 +115,7 @@ extension ConfigurationKey {
             read: { (text, _) throws(ConfigurationError) in
                 text.lowercased() == "any" ? .any : try ServicePort(parsing: text)
             }
-        ).withTargets(),
+        ).supportingPortMappings(),
         .list(
             "accepts", \.accepts, form: .callers, .live,
             Flag("--accept", "WHO[:PORT,…]", "workloads that may call it, and on which ports"),
@@ -143,7 +143,7 @@ extension ConfigurationKey {
                 try WorkloadConfiguration.Accept(
                     parsing: text, namespace: names.namespace, trustDomain: names.trustDomain)
             }
-        ).withRequests(),
+        ).mergingRequestRules(),
         .list(
             "calls", \.calls, .live,
             Flag(
@@ -317,7 +317,7 @@ extension ConfigurationKey {
             Defaults to `128MiB` and 90 days.
             """,
             value: { .text($0.description) },
-            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.recordBound(text) }),
+            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.recordRetention(text) }),
         .single(
             "otlp", \.telemetry, .live,
             Flag("--otlp", "URL", "trace collector, such as http://127.0.0.1:4318, or none"),
@@ -338,7 +338,7 @@ extension ConfigurationKey {
             `max-file`). `file` means `20mb`. Output then goes only to these files.
             """,
             value: { .text($0?.description ?? "none") },
-            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.outputKeeping(text) }),
+            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.outputRetention(text) }),
     ]
 
     /// The keys that only `mesh apply` uses.
@@ -360,7 +360,7 @@ extension ConfigurationKey {
             signal) or `never`, which Docker calls `no`.
             """,
             value: { .text($0.rawValue) },
-            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.restart(text) }),
+            read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.restartPolicy(text) }),
         .list(
             "needs", \.needs, .ofKeeping, example: "db:healthy",
             """
@@ -370,7 +370,7 @@ extension ConfigurationKey {
             """,
             value: { .text($0.spelling) },
             read: { (text, names) throws(ConfigurationError) in
-                try ConfigurationGrammar.need(text, namespace: names.namespace)
+                try ConfigurationGrammar.startDependency(text, namespace: names.namespace)
             }),
     ]
 }

@@ -17,7 +17,7 @@ package enum Device: Hashable, Sendable {
         guard text.hasPrefix("/") else {
             let parts = text.split(separator: "=", omittingEmptySubsequences: false).map(String.init)
             guard parts.count == 2, parts[0] == "gpu" || parts[0].split(separator: "/").count == 2,
-                parts.allSatisfy(Device.isName)
+                parts.allSatisfy(Device.isValidCDIName)
             else { throw refusal }
             self = .described(kind: parts[0], name: parts[1])
             return
@@ -41,18 +41,18 @@ package enum Device: Hashable, Sendable {
         self = .path(path, target: place, permissions: permissions)
     }
 
-    private static func isName(_ text: String) -> Bool {
+    private static func isValidCDIName(_ text: String) -> Bool {
         text.utf8.first.map(NetworkLiteral.isAlphanumeric) == true && text.utf8.count <= 255
             && text.utf8.allSatisfy { NetworkLiteral.isAlphanumeric($0) || "-_.:/".utf8.contains($0) }
     }
 
     package var spelling: String {
-        guard case .path(let path, let target, let permissions) = self else { return onHost }
+        guard case .path(let path, let target, let permissions) = self else { return hostDeviceName }
         return path + (target == path ? "" : ":" + target) + (permissions == "rwm" ? "" : ":" + permissions)
     }
 
     /// The device that a host must have: its path on the host, or its CDI name.
-    package var onHost: String {
+    package var hostDeviceName: String {
         switch self {
         case .path(let path, _, _): path
         case .described(let kind, let name): "\(kind)=\(name)"
@@ -109,7 +109,7 @@ package struct DeviceEdits: Hashable, Sendable {
 
     package init?(canonical bytes: [UInt8]) {
         guard let fields = try? CBORFields(array: CBOR(canonical: bytes), atLeast: 9) else { return nil }
-        func texts(_ index: UInt64) -> [String] { fields.understood(index, as: \.asText) }
+        func texts(_ index: UInt64) -> [String] { fields.parsableElements(index, as: \.asText) }
         func places(_ index: UInt64) -> [Mount] {
             let texts = texts(index)
             return stride(from: 1, to: texts.count, by: 2).map { Mount(texts[$0 - 1], at: texts[$0]) }

@@ -34,7 +34,7 @@ extension WorkloadConfiguration {
                 case .host(let host): host.utf8.contains(UInt8(ascii: ":")) ? "[\(host)]" : host
                 case .addresses(let addresses): addresses.description
                 }
-            return ports == .allPorts ? target : "\(target):\(ports.spelledPorts)"
+            return ports == .allPorts ? target : "\(target):\(ports.portRangeText)"
         }
     }
 }
@@ -44,17 +44,17 @@ extension WorkloadConfiguration {
 /// The canonical encoding of egress entries. A single host and port is encoded as a pair. All other entries go in a separate
 /// list, each with its original index. Earlier versions skip that list, and so deny the destinations that they don't understand.
 extension WorkloadConfiguration.Egress {
-    private var pair: CBOR? {
+    private var encodedHostAndPort: CBOR? {
         guard let host, ports.count == 1 else { return nil }
         return .array([.text(host), .unsigned(UInt64(ports.lowerBound))])
     }
 
     static func items(_ lines: [Self]) -> (pairs: CBOR, others: CBOR?) {
         var others: [CBOR] = []
-        for (index, line) in lines.enumerated() where line.pair == nil {
+        for (index, line) in lines.enumerated() where line.encodedHostAndPort == nil {
             others.append(.array([.unsigned(UInt64(index)), .text(line.spelling)]))
         }
-        return (.array(lines.compactMap(\.pair)), others.isEmpty ? nil : .array(others))
+        return (.array(lines.compactMap(\.encodedHostAndPort)), others.isEmpty ? nil : .array(others))
     }
 
     init(pair item: CBOR) throws(CBORError) {
@@ -69,7 +69,7 @@ extension WorkloadConfiguration.Egress {
             let fields = try CBORFields(array: item, of: "egress", count: 2)
             let index = try fields.unsigned(0, in: next...UInt64(lines.count))
             let line = try fields.text(1) { try Self(parsing: $0) }
-            try fields.require(fields[1] == .text(line.spelling) && line.pair == nil)
+            try fields.require(fields[1] == .text(line.spelling) && line.encodedHostAndPort == nil)
             lines.insert(line, at: Int(index))
             next = index + 1
         }

@@ -23,7 +23,7 @@ package enum EgressAddresses: Hashable, Sendable, CustomStringConvertible {
     package init(_ address: IPAddress) { self = .network(IPNetwork(address, address.isIPv4 ? 32 : 128)) }
 
     /// The only address in the set; nil if the set has several.
-    package var single: IPAddress? {
+    package var singleAddress: IPAddress? {
         guard case .network(let network) = self, network.length == (network.address.isIPv4 ? 32 : 128) else {
             return nil
         }
@@ -33,8 +33,8 @@ package enum EgressAddresses: Hashable, Sendable, CustomStringConvertible {
     /// Returns whether the set contains `address`. A network never matches the host itself, addresses reserved for the host's own
     /// use, or addresses inside the mesh; those need their own `egress` entry, if they can be allowed at all.
     package func contains(_ address: IPAddress, at scope: @autoclosure () -> AddressScope) -> Bool {
-        if let single { return single == address }
-        guard let number = address.v4.map(IPv4Address.init(number:)), !number.isForHostAlone else {
+        if let singleAddress { return singleAddress == address }
+        guard let number = address.v4.map(IPv4Address.init(number:)), !number.isLinkLocalOrMetadata else {
             return false
         }
         let reach = AddressReach(number)
@@ -70,7 +70,7 @@ package struct EgressRange: Hashable, Comparable, Sendable, CustomStringConverti
 
     /// The only endpoint in the range; nil if the range has several addresses or several ports.
     package var endpoint: Endpoint? {
-        guard ports.count == 1, let address = addresses.single else { return nil }
+        guard ports.count == 1, let address = addresses.singleAddress else { return nil }
         return Endpoint(address, ports.lowerBound)
     }
 
@@ -78,7 +78,7 @@ package struct EgressRange: Hashable, Comparable, Sendable, CustomStringConverti
         ports.contains(endpoint.port) && addresses.contains(endpoint.address, at: scope())
     }
 
-    package var description: String { "\(addresses):\(ports.spelledPorts)" }
+    package var description: String { "\(addresses):\(ports.portRangeText)" }
 
     package static func < (left: EgressRange, right: EgressRange) -> Bool {
         left.description < right.description
@@ -89,5 +89,5 @@ extension ClosedRange<UInt16> {
     package static var allPorts: ClosedRange<UInt16> { 1...65_535 }
 
     /// The range as text, such as `443` or `8000-8100`.
-    package var spelledPorts: String { count == 1 ? "\(lowerBound)" : "\(lowerBound)-\(upperBound)" }
+    package var portRangeText: String { count == 1 ? "\(lowerBound)" : "\(lowerBound)-\(upperBound)" }
 }

@@ -11,7 +11,7 @@ extension WorkloadConfiguration.Egress {
     package init(parsing text: String) throws(ConfigurationError) {
         let url = try WebAddress(parsing: text)?.endpoint
         let plain = (url ?? text).lowercased()
-        if let error = WorkloadConfiguration.Egress.obstacle(toV6: plain, in: text) { throw error }
+        if let error = WorkloadConfiguration.Egress.unreachableError(toV6: plain, in: text) { throw error }
         let (name, written) = try WorkloadConfiguration.Egress.split(plain)
         let ports = try written.map { (ports) throws(ConfigurationError) in
             try ConfigurationGrammar.ports(ports)
@@ -19,12 +19,12 @@ extension WorkloadConfiguration.Egress {
         guard url == nil || ports != nil else {
             throw ConfigurationError("\"\(text)\" has no port", fix: "add a port, as in \(name):443")
         }
-        let destination = try WorkloadConfiguration.Egress.destination(name, in: text)
+        let destination = try WorkloadConfiguration.Egress.parseDestination(name, in: text)
         self.init(destination, ports ?? .allPorts)
         // Reject an unreachable host only with several ports. Single-port entries, which earlier releases accepted, get a warning
         // elsewhere, so that their workloads still launch.
         if let host, self.ports.count > 1,
-            let error = WorkloadConfiguration.Egress.obstacle(to: host, in: text)
+            let error = WorkloadConfiguration.Egress.unreachableError(to: host, in: text)
         {
             throw error
         }
@@ -51,7 +51,8 @@ extension WorkloadConfiguration.Egress {
         return (host, String(text[text.index(after: colon)...]))
     }
 
-    private static func destination(_ name: String, in text: String) throws(ConfigurationError) -> Destination
+    private static func parseDestination(_ name: String, in text: String) throws(ConfigurationError)
+        -> Destination
     {
         let host = name.hasSuffix(".") && name.utf8.count > 1 ? String(name.dropLast()) : name
         switch host {
@@ -61,7 +62,7 @@ extension WorkloadConfiguration.Egress {
             throw ConfigurationError(
                 "\"\(text)\" contains a wildcard",
                 fix: "list each name, as in api.example.com:443, or write public for all public hosts")
-        case _ where host.contains("/"): return try network(host, in: text)
+        case _ where host.contains("/"): return try parseNetwork(host, in: text)
         default: break
         }
         guard NetworkLiteral.isAddress(host) || NetworkLiteral.isHostName(host) else {
@@ -75,9 +76,11 @@ extension WorkloadConfiguration.Egress {
         return .host(host)
     }
 
-    private static func network(_ name: String, in text: String) throws(ConfigurationError) -> Destination {
+    private static func parseNetwork(_ name: String, in text: String) throws(ConfigurationError)
+        -> Destination
+    {
         let network = try IPNetwork(parsing: name)
-        guard network.address.isIPv4 else { throw onlyIPv4(text, "an IPv6 network") }
+        guard network.address.isIPv4 else { throw ipv6UnsupportedError(text, "an IPv6 network") }
         guard network.length < 32 else { return .host("\(network.address)") }
         guard !closed.contains(where: { $0.length <= network.length && $0.contains(network.address) }) else {
             throw ConfigurationError(
@@ -94,23 +97,23 @@ extension WorkloadConfiguration.Egress {
 
     private static let form = "write name:port, such as api.example.com:443, or public, lan or 10.0.0.0/8"
 
-    private static func onlyIPv4(_ text: String, _ what: String) -> ConfigurationError {
+    private static func ipv6UnsupportedError(_ text: String, _ what: String) -> ConfigurationError {
         ConfigurationError(
             "\"\(text)\" is \(what), but egress supports only IPv4",
             fix: "write the host's name, or its IPv4 address")
     }
 
     /// Returns an error if the text is an IPv6 address or network without the brackets that would separate it from a port.
-    private static func obstacle(toV6 plain: String, in text: String) -> ConfigurationError? {
+    private static func unreachableError(toV6 plain: String, in text: String) -> ConfigurationError? {
         guard let address = plain.split(separator: "/").first, NetworkLiteral.isIPv6(String(address)) else {
             return nil
         }
-        return obstacle(to: String(address), in: text)
+        return unreachableError(to: String(address), in: text)
     }
 
     /// Returns why a host is unreachable regardless of the configuration, or nil if it may be reachable.
-    private static func obstacle(to host: String, in text: String) -> ConfigurationError? {
-        if NetworkLiteral.isOfHostItself(host) {
+    private static func unreachableError(to host: String, in text: String) -> ConfigurationError? {
+        if NetworkLiteral.isLocalhost(host) {
             return ConfigurationError(
                 "\"\(text)\" is the workload itself, which can't reach the host's loopback interface",
                 fix: """
@@ -118,7 +121,7 @@ extension WorkloadConfiguration.Egress {
                     bind it to another host address and list that address
                     """)
         }
-        if NetworkLiteral.isIPv6(host) { return onlyIPv4(text, "an IPv6 address") }
+        if NetworkLiteral.isIPv6(host) { return ipv6UnsupportedError(text, "an IPv6 address") }
         guard let address = IPv4Address(host), AddressReach(address) == .never else { return nil }
         guard !MeshRange.original.contains(address) else {
             return ConfigurationError(

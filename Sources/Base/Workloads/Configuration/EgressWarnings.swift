@@ -6,9 +6,9 @@ import Primitives
 
 extension WorkloadConfiguration.Egress {
     /// The reason why this entry can never match an address, or nil if it can.
-    package var futility: ConfigurationError? {
+    package var reasonNeverMatches: ConfigurationError? {
         guard let host else { return nil }
-        guard !NetworkLiteral.isOfHostItself(host) else {
+        guard !NetworkLiteral.isLocalhost(host) else {
             return ConfigurationError(
                 "egress lists \(spelling), but inside a workload \(host) is the workload itself",
                 fix: "run the server on this host as a workload and list it in calls, or bind it to "
@@ -34,6 +34,8 @@ extension WorkloadConfiguration.Egress {
 extension WorkloadConfiguration {
     /// A warning for each line of `egress` that has no effect, with the line's index.
     package var egressWarnings: [(index: Int, error: ConfigurationError)] {
-        egress.enumerated().compactMap { (index: Int, line: Egress) in line.futility.map { (index, $0) } }
+        egress.enumerated().compactMap { (index: Int, line: Egress) in
+            line.reasonNeverMatches.map { (index, $0) }
+        }
     }
 }

@@ -33,9 +33,9 @@ extension WorkloadConfiguration {
     }
 
     /// Whether this config uses HTTP syntax that builds up to commit fbf1f80b can't read, although they support HTTP ports.
-    package var needsWideSyntax: Bool {
+    package var needsExtendedHTTPSyntax: Bool {
         !portsBalancedByConnection.isEmpty
-            || accepts.contains { $0.requests.contains(where: \.needsWideSyntax) }
+            || accepts.contains { $0.requests.contains(where: \.needsExtendedHTTPSyntax) }
     }
 
     /// Parses and stores the value of `balance` for a port of `serves`.
@@ -73,20 +73,20 @@ extension WorkloadConfiguration {
     /// Returns the rules for the requests that a caller may send to an HTTP port, or nil if any request is allowed.
     package func requestRules(for caller: WorkloadName, at port: ServicePort) -> [RequestRule]? {
         guard caller != workload else { return nil }
-        guard WayIn(from: caller, to: workload, isMarkedOutside: false).isOutside else {
+        guard IngressRoute(from: caller, to: workload, isMarkedOutside: false).isOutside else {
             let entries: [Accept] = accepts.filter { admits(caller, to: port, by: $0) }
             return entries.contains { $0.requests.isEmpty } ? nil : entries.flatMap(\.requests)
         }
         // For outside clients, use only entries with request rules, because `mesh apply` adds unrestricted entries for the
         // gateway and the sites.
-        let rules: [RequestRule] = entries(covering: port).filter {
+        let rules: [RequestRule] = acceptEntries(covering: port).filter {
             $0.from.matches(.outsideClients) || $0.from.matches(caller)
         }.flatMap(\.requests)
         return rules.isEmpty ? nil : rules
     }
 
     /// Returns the `accepts` entries that apply to any served port that maps to the same program port as `port`.
-    private func entries(covering port: ServicePort) -> [Accept] {
+    private func acceptEntries(covering port: ServicePort) -> [Accept] {
         accepts.filter {
             $0.ports.isEmpty
                 || $0.ports.contains { programPort(of: ServicePort($0, .tcp)) == programPort(of: port) }
@@ -106,7 +106,7 @@ extension WorkloadConfiguration {
         for (index, accept) in accepts.enumerated() where !accept.requests.isEmpty {
             let plain: UInt16? = accept.ports.first { !isHTTP(ServicePort($0, .tcp)) }
             guard httpPorts.isEmpty || plain != nil else { continue }
-            let port: UInt16 = plain ?? servesNamed.first?.port ?? 8080
+            let port: UInt16 = plain ?? listedServedPorts.first?.port ?? 8080
             let error = ConfigurationError(
                 "accepts has request rules for \(accept.from), but "
                     + (plain == nil ? "no port is" : "port \(port) is not")
@@ -125,7 +125,7 @@ extension WorkloadConfiguration {
     }
 
     /// Warns about rules that restrict less than they appear to.
-    package func httpDoubts() -> [Contradiction] {
+    package func httpWarnings() -> [Contradiction] {
         guard !httpPorts.isEmpty else { return [] }
         var found: [Contradiction] = []
         for (index, accept) in accepts.enumerated() where !accept.requests.isEmpty {
@@ -149,7 +149,7 @@ extension WorkloadConfiguration {
             httpPorts.keys.filter { site.port == nil || site.port.flatMap(httpPort(reachedBy:)) == $0 }
         }
         for port in Set(published.compactMap(httpPort(reachedBy:)) + sites).sorted() {
-            let entries: [Accept] = entries(covering: port)
+            let entries: [Accept] = acceptEntries(covering: port)
             guard let index = accepts.firstIndex(where: { !$0.requests.isEmpty && entries.contains($0) }),
                 !entries.contains(where: { $0.from.matches(.outsideClients) })
             else { continue }
@@ -166,7 +166,7 @@ extension WorkloadConfiguration {
 
 extension ConfigurationKey {
     /// Returns a copy of this key whose flag may be repeated for one caller, to add more request rules.
-    func withRequests() -> ConfigurationKey {
+    func mergingRequestRules() -> ConfigurationKey {
         ConfigurationKey(
             name: name, form: form, change: change, flag: flag, example: example, explanation: explanation,
             read: read, value: value, differs: differs, copy: copy,
@@ -188,7 +188,7 @@ extension ConfigurationKey {
 // instead of running it without its request rules.
 
 extension WorkloadConfiguration {
-    func row(of port: ServicePort) -> CBOR {
+    func encodedServedPort(of port: ServicePort) -> CBOR {
         .array(
             [.unsigned(UInt64(port.port)), .unsigned(UInt64(port.protocol.rawValue))]
                 + (httpPorts[port].map { [.text($0.rawValue)] } ?? [])
@@ -197,19 +197,19 @@ extension WorkloadConfiguration {
 
     mutating func addServedPort(row item: CBOR) throws(CBORError) {
         let row = try CBORFields(array: item, of: "serves")
-        let served = try ServicePort(row.integer(0), row.choice(1))
+        let served = try ServicePort(row.integer(0), row.enumCase(1))
         try row.require(served.port > 0 || served.protocol == .tcp)
         serves.append(served)
         guard row.count > 2 else { return }
         try row.require(
             (row.count == 3 || row.count == 4 && row.isTrue(3)) && served.protocol == .tcp && served != .any)
-        httpPorts[served] = try row.choice(2) as HTTPProtocol
+        httpPorts[served] = try row.enumCase(2) as HTTPProtocol
         if row.count == 4 { portsBalancedByConnection.insert(served) }
     }
 }
 
 extension WorkloadConfiguration.Accept {
-    var row: CBOR {
+    var encodedEntry: CBOR {
         .array(
             [.text(from.description), .array(ports.map { .unsigned(UInt64($0)) })]
                 + (requests.isEmpty ? [] : [.texts(requests.map(\.description))]))

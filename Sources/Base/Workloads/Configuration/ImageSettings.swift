@@ -75,7 +75,7 @@ package struct Volume: Hashable, Sendable {
 extension Volume {
     /// The kinds of shared scratch directory that are stored on disk, such as `memory/disk.cache:/cache`. Earlier releases store
     /// them in memory.
-    package enum Scratch: String, CaseIterable, Sendable {
+    package enum ScratchLifetime: String, CaseIterable, Sendable {
         /// The directory survives exits of an instance's program, until the program's image, command or variables change.
         case ofInstance = "disk."
         /// The directory is empty at each launch.
@@ -83,7 +83,9 @@ extension Volume {
     }
 
     /// The volume's kind of on-disk scratch directory; nil if it isn't one.
-    package var scratch: Scratch? { Scratch.allCases.first { sharing.hasPrefix($0.rawValue) } }
+    package var scratch: ScratchLifetime? {
+        ScratchLifetime.allCases.first { sharing.hasPrefix($0.rawValue) }
+    }
 }
 
 extension ConfigurationGrammar {
@@ -174,7 +176,7 @@ extension ConfigurationGrammar {
     }
 
     /// Validates an environment variable of the form `NAME=value`.
-    package static func variable(_ text: String) throws(ConfigurationError) -> String {
+    package static func environmentVariable(_ text: String) throws(ConfigurationError) -> String {
         guard let end = text.firstIndex(of: "="), end > text.startIndex, !text.utf8.contains(0) else {
             throw ConfigurationError(
                 "\"\(text)\" is not a valid environment variable", fix: "write NAME=value")
@@ -217,7 +219,7 @@ extension ConfigurationGrammar {
         name.hasPrefix("RTMIN+") && UInt8(name.dropFirst(6)).map { $0 <= 30 } == true
     }
 
-    static func flag(_ text: String, of key: String) throws(ConfigurationError) -> Bool {
+    static func boolean(_ text: String, of key: String) throws(ConfigurationError) -> Bool {
         switch text.lowercased() {
         case "true", "yes", "on": return true
         case "false", "no", "off": return false
@@ -279,11 +281,13 @@ extension ImageSettings {
         isReadOnly = try fields.bool(7)
         stopSignal = try fields.text(8)
         for text in try fields.texts(4) {
-            guard let volume = try? ConfigurationGrammar.volume(text) else { throw fields.refusal("volumes") }
+            guard let volume = try? ConfigurationGrammar.volume(text) else {
+                throw fields.invalidFieldError("volumes")
+            }
             volumes.append(volume)
         }
         for text in fields.has(9) ? try fields.texts(9) : [] {
-            guard let device = try? Device(parsing: text) else { throw fields.refusal("devices") }
+            guard let device = try? Device(parsing: text) else { throw fields.invalidFieldError("devices") }
             devices.append(device)
         }
     }

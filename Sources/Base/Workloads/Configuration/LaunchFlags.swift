@@ -22,14 +22,14 @@ package struct LaunchFlags: Hashable, Sendable {
     ///
     /// - Parameter key: a key that has a flag, other than the workload's name and namespace.
     package mutating func read(
-        _ text: String, of key: ConfigurationKey, _ names: ConfigurationNames
+        _ text: String, of key: ConfigurationKey, _ names: NameResolutionContext
     ) throws(ConfigurationError) {
         try key.read(text, names, &values)
         if !key.isList { given.insert(key.name) }
     }
 
     /// Applies the flags to a config file's configuration. Single values override the file's, and lists extend the file's.
-    package func extend(_ configuration: inout WorkloadConfiguration) {
+    package func apply(_ configuration: inout WorkloadConfiguration) {
         // Return early without flags, because most launches have only a file and building the table of keys takes a millisecond.
         guard !given.isEmpty || values != LaunchFlags.empty else { return }
         for key in LaunchFlags.keys where key.isList || given.contains(key.name) {

@@ -255,7 +255,7 @@ extension LauncherMessage {
         case 1: self = .start(try SidecarStart(fields))
         case 2:
             let network = try SidecarNetwork(
-                datapath: fields.choice(0), hasTAP: fields.bool(1), hasIPv6: fields.bool(2))
+                datapath: fields.enumCase(0), hasTAP: fields.bool(1), hasIPv6: fields.bool(2))
             try fields.require(network.datapath != .auto, "network")
             self = .network(network)
         case 3: self = .workload(processID: try fields.bitPattern(0, "processID"))
@@ -288,7 +288,7 @@ extension SidecarStart {
         joins = try fields.bool(8)
         logsToStandardError = try fields.bool(9)
         executable = try fields.text(10)
-        interpreter = try fields.unlessNull(11, as: ScriptInterpreter.init)
+        interpreter = try fields.optionalValue(11, as: ScriptInterpreter.init)
     }
 }
 

@@ -55,7 +55,7 @@ extension ConfigurationGrammar {
         _ text: String, namespace: String, trustDomain: String?
     ) throws(ConfigurationError) -> IdentityPattern {
         do {
-            let plain = try plainName(text, namespace: namespace)
+            let plain = try normalizedName(text, namespace: namespace)
             let pattern = try IdentityPattern(parsing: plain, namespace: namespace, trustDomain: trustDomain)
             if case .exactly(let space) = pattern.namespace { _ = try self.namespace(space) }
             if case .exactly("state") = pattern.name {
@@ -74,13 +74,14 @@ extension ConfigurationGrammar {
         } catch {
             throw ConfigurationError(
                 "\"\(text)\" is not a valid workload name",
-                fix: labelFix(text)
+                fix: labelAdvice(text)
                     ?? "write name or namespace/name, using a-z, 0-9 and -, or * for a whole part")
         }
     }
 
     /// Normalizes `text` to the slash-separated form.
-    private static func plainName(_ text: String, namespace: String) throws(ConfigurationError) -> String {
+    private static func normalizedName(_ text: String, namespace: String) throws(ConfigurationError) -> String
+    {
         if text.hasPrefix(scheme) {
             let parts = text.dropFirst(scheme.count).split(separator: "/", omittingEmptySubsequences: false)
             guard parts.count == 5, parts[1] == "ns", parts[3] == "w" else {
@@ -94,11 +95,12 @@ extension ConfigurationGrammar {
             throw ConfigurationError(
                 "\(text) is the workload's own state, which needs no permission", fix: "remove it")
         }
-        if text.hasSuffix(".mesh"), case .workload(let name) = MeshNames.read(text, namespace: namespace) {
+        if text.hasSuffix(".mesh"), case .workload(let name) = MeshNames.parse(text, namespace: namespace) {
             return name.description
         }
         // Normalize only the namespace and name, because the first of three parts is a trust domain, whose spelling must not change.
         let parts = text.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
-        return (parts.dropLast(2) + parts.suffix(2).map(MeshNames.dashed)).joined(separator: "/")
+        return (parts.dropLast(2) + parts.suffix(2).map(MeshNames.replacingUnderscores)).joined(
+            separator: "/")
     }
 }

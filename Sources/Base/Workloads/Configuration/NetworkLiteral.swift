@@ -30,7 +30,7 @@ package enum NetworkLiteral {
     /// Returns whether the text is an IPv6 address (RFC 4291 §2.2), with at most one `::`, an optional IPv4 tail, and no zone.
     package static func isIPv6(_ text: String) -> Bool {
         guard text.utf8.count <= 45 else { return false }
-        let halves = halves(text)
+        let halves = splitAtDoubleColon(text)
         guard halves.count <= 2 else { return false }
         var count = 0
         for (index, half) in halves.enumerated() where !half.isEmpty {
@@ -41,7 +41,7 @@ package enum NetworkLiteral {
     }
 
     /// Splits the text at each `::`.
-    private static func halves(_ text: String) -> [String] {
+    private static func splitAtDoubleColon(_ text: String) -> [String] {
         var halves: [[UInt8]] = [[]]
         let bytes = Array(text.utf8)
         var index = 0
@@ -96,7 +96,7 @@ package enum NetworkLiteral {
     }
 
     /// Returns whether `host` is a localhost name, a loopback address or the unspecified address.
-    package static func isOfHostItself(_ host: String) -> Bool {
+    package static func isLocalhost(_ host: String) -> Bool {
         let names = ["localhost", "localhost.localdomain", "ip6-localhost", "ip6-loopback"]
         if names.contains(host) || host.hasSuffix(".localhost") { return true }
         if let number = IPAddress(parsing: host)?.v4 { return number >> 24 == 127 || number == 0 }

@@ -168,7 +168,7 @@ package struct NodeConfigurationKey: Sendable {
                 [hosts.md](../guides/hosts.md#over-the-internet).
                 """,
             read: { (text) throws(ConfigurationError) in
-                let way: NodeConfiguration.Discovery = try ConfigurationGrammar.word(
+                let way: NodeConfiguration.Discovery = try ConfigurationGrammar.parseKeyword(
                     text, of: "discover", fix: "use hosts, lan or internet, or remove the key")
                 return way.rawValue
             }),

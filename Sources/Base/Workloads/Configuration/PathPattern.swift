@@ -3,12 +3,12 @@ enum PathPattern {
     static let slash: UInt8 = UInt8(ascii: "/")
     static let star: UInt8 = UInt8(ascii: "*")
 
-    static func haveSameStars(_ one: [UInt8], _ other: [UInt8]) -> Bool {
+    static func haveEqualWildcardCount(_ one: [UInt8], _ other: [UInt8]) -> Bool {
         one.count { $0 == star } == other.count { $0 == star }
     }
 
     /// Returns whether the path matches an allow rule. A wildcard matches only text that every server treats as exactly one segment.
-    static func matches(_ path: [UInt8], _ pattern: [UInt8], isPrefix: Bool) -> Bool {
+    static func matchesAllowRule(_ path: [UInt8], _ pattern: [UInt8], isPrefix: Bool) -> Bool {
         var rest: ArraySlice<UInt8> = path[...]
         for byte in pattern {
             guard byte == star else {
@@ -25,7 +25,9 @@ enum PathPattern {
     /// Returns whether the path matches a deny rule.
     ///
     /// - Parameter spansSegments: true if servers disagree on the path's segments, so that a wildcard must match any number of them.
-    static func covers(_ path: [UInt8], _ pattern: [UInt8], isPrefix: Bool, spansSegments: Bool) -> Bool {
+    static func matchesDenyRule(_ path: [UInt8], _ pattern: [UInt8], isPrefix: Bool, spansSegments: Bool)
+        -> Bool
+    {
         let segments: [ArraySlice<UInt8>] = path.split(separator: slash)
         // `ends[n]` is true if the pattern so far can match the path's first n segments.
         var ends: [Bool] = [true] + segments.map { _ in false }

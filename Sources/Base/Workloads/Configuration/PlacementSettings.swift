@@ -3,14 +3,14 @@
 import Primitives
 
 package struct PlacementSettings: Hashable, Sendable {
-    package enum Count: Hashable, Sendable {
+    package enum InstanceCount: Hashable, Sendable {
         case number(UInt64)
         /// An instance on each eligible host.
         case eachHost
     }
 
     /// The resources that each instance is expected to need, used to avoid overcommitting hosts.
-    package struct Reserve: Hashable, Sendable {
+    package struct ResourceRequest: Hashable, Sendable {
         /// The expected memory use, in bytes.
         package var memory: UInt64 = 0
         /// The expected CPU use, in thousandths of a processor.
@@ -20,7 +20,7 @@ package struct PlacementSettings: Hashable, Sendable {
     }
 
     /// A constraint on a host's labels or name, such as `disk=ssd`, `disk!=ssd` or `host=a`.
-    package struct Condition: Hashable, Sendable {
+    package struct HostConstraint: Hashable, Sendable {
         package var label: String
         package var value: String
         package var isWanted: Bool
@@ -42,13 +42,13 @@ package struct PlacementSettings: Hashable, Sendable {
         package var spelling: String { "\(label)\(isWanted ? "=" : "!=")\(value)" }
     }
 
-    package var count = Count.number(1)
+    package var count = InstanceCount.number(1)
     /// The autoscaling range, if any; `count` is then the minimum.
-    package var range: InstanceRange?
+    package var range: AutoscalingRange?
     /// How many instances must stay ready while the workload is updated or moved.
-    package var budget: InstanceBudget?
-    package var reserve = Reserve()
-    package var conditions: [Condition] = []
+    package var budget: AvailabilityBudget?
+    package var reserve = ResourceRequest()
+    package var conditions: [HostConstraint] = []
     /// Whether an update stops the old instance before starting the new one, even if both could run side by side.
     package var endsFirst = false
     /// Whether the workload must never have two instances running, even briefly.
@@ -76,7 +76,7 @@ extension PlacementSettings {
             range = nil
             return
         }
-        var own = range ?? InstanceRange()
+        var own = range ?? AutoscalingRange()
         try own.read(parts[0], parts[1])
         count = .number(own.least)
         range = own
@@ -84,7 +84,9 @@ extension PlacementSettings {
 }
 
 extension ConfigurationGrammar {
-    package static func instances(_ text: String) throws(ConfigurationError) -> PlacementSettings.Count {
+    package static func instances(_ text: String) throws(ConfigurationError)
+        -> PlacementSettings.InstanceCount
+    {
         let word = text.lowercased()
         if word == "each-host" || word == "global" { return .eachHost }
         guard let number = UInt64(text), number <= Limits.instancesMaximum else {
@@ -96,8 +98,8 @@ extension ConfigurationGrammar {
     }
 
     /// Parses one entry of `reserves`: `memory=512MiB` or `processors=0.5`.
-    package static func reserve(
-        _ text: String, into reserve: inout PlacementSettings.Reserve
+    package static func parseResourceRequest(
+        _ text: String, into reserve: inout PlacementSettings.ResourceRequest
     ) throws(ConfigurationError) {
         let fix = "write {memory: 512MiB, processors: 0.5}"
         let parts = text.split(separator: "=", maxSplits: 1).map(String.init)
@@ -121,7 +123,9 @@ extension ConfigurationGrammar {
     }
 
     /// Parses a host constraint: `disk=ssd`, `disk!=ssd`, a bare host name, or `!a` for every host except `a`.
-    package static func condition(_ text: String) throws(ConfigurationError) -> PlacementSettings.Condition {
+    package static func hostConstraint(_ text: String) throws(ConfigurationError)
+        -> PlacementSettings.HostConstraint
+    {
         let fix = "use a host name, !NAME to exclude a host, or LABEL=VALUE"
         var text = text
         var isWanted = true
@@ -145,14 +149,14 @@ extension ConfigurationGrammar {
         guard isPlain(label), isPlain(text) else {
             throw ConfigurationError("\"\(text)\" is not a valid host constraint", fix: fix)
         }
-        return PlacementSettings.Condition(label: label, value: text, isWanted: isWanted)
+        return PlacementSettings.HostConstraint(label: label, value: text, isWanted: isWanted)
     }
 }
 
 extension ConfigurationKey {
     /// Merges the plain host names in the `hosts` key into one entry, because they are alternatives, whereas separate entries
     /// must all match.
-    package func combined(_ texts: [String]) -> [String] {
+    package func mergingHostNames(_ texts: [String]) -> [String] {
         let names: [String] =
             name == "hosts" ? texts.filter { !$0.isEmpty && !$0.contains("=") && !$0.hasPrefix("!") } : []
         guard names.count > 1 else { return texts }
@@ -194,16 +198,16 @@ extension PlacementSettings {
         reserve.memory = try fields.unsigned(1)
         reserve.processors = try fields.unsigned(2)
         try fields.require(fields[3]?.asArray != nil)
-        conditions = try fields.texts(3, "hosts", as: ConfigurationGrammar.condition)
+        conditions = try fields.texts(3, "hosts", as: ConfigurationGrammar.hostConstraint)
         guard let home = fields[6]?.asText else { return }
         endsFirst = fields.isTrue(4)
         isExclusive = fields.isTrue(5)
         self.home = home
         guard fields.has(8) else { return }
-        range = try fields.unlessNull(7, as: InstanceRange.init)
-        budget = try fields.unlessNull(8, as: InstanceBudget.init)
-        data = try fields.unlessNull(9, as: DataSettings.init) ?? DataSettings()
-        update = try fields.unlessNull(10, as: Schedule.init) ?? Schedule()
+        range = try fields.optionalValue(7, as: AutoscalingRange.init)
+        budget = try fields.optionalValue(8, as: AvailabilityBudget.init)
+        data = try fields.optionalValue(9, as: DataSettings.init) ?? DataSettings()
+        update = try fields.optionalValue(10, as: Schedule.init) ?? Schedule()
         guard let bytes = fields[11]?.asBytes else { return }
         sites = try CBOR(canonical: bytes).asArray?.compactMap(Site.init) ?? []
         guard let stated = fields[12]?.asBytes else { return }

@@ -42,12 +42,12 @@ package struct Publication: Hashable, Sendable {
     }
 
     /// The port mapping with its options, in the syntax of `--publish`.
-    package var text: String {
+    package var spellingWithOptions: String {
         spelling + from.map { ",from=\($0)" }.joined() + (header == .none ? "" : ",proxy=\(header)")
             + (expectsHeader ? ",accept-proxy" : "") + (isOnOwnHost ? ",own-host" : "")
     }
 
-    package var onAnyHost: Publication {
+    package var withoutOwnHostOption: Publication {
         var line: Publication = self
         line.isOnOwnHost = false
         return line
@@ -56,7 +56,9 @@ package struct Publication: Hashable, Sendable {
     private var destination: String { callee.map { "\($0):\(target)" } ?? "\(target)" }
 
     /// Returns whether both entries use the same host socket.
-    package func hasSocket(of other: Publication) -> Bool { port == other.port && address == other.address }
+    package func sharesSocket(of other: Publication) -> Bool {
+        port == other.port && address == other.address
+    }
 
     /// Returns whether both entries need the same host port on overlapping addresses.
     package func collides(with other: Publication) -> Bool {
@@ -68,7 +70,7 @@ extension WorkloadConfiguration {
     /// Whether the workload needs a port proxy, through which outside TCP clients arrive with their own addresses. UDP clients
     /// never do.
     package var hasPortProxy: Bool {
-        publish.contains { $0.port.protocol == .tcp && $0.callee == nil } || gatewayRule != nil
+        publish.contains { $0.port.protocol == .tcp && $0.callee == nil } || gatewayAcceptIndex != nil
     }
 }
 
@@ -85,7 +87,7 @@ extension Publication {
         let parts = text.split(separator: ",", omittingEmptySubsequences: false).map(String.init)
         var place = parts[0]
         var flowProtocol = FlowProtocol.tcp
-        let callee = try Publication.takeCallee(from: &place, namespace)
+        let callee = try Publication.extractCallee(from: &place, namespace)
         if let slash = place.lastIndex(of: "/") {
             flowProtocol = try ConfigurationGrammar.flowProtocol(String(place[place.index(after: slash)...]))
             place = String(place[..<slash])
@@ -97,7 +99,7 @@ extension Publication {
         self.init(
             address: address, port: ServicePort(try ConfigurationGrammar.port(ports[0]), flowProtocol),
             target: try ConfigurationGrammar.port(last), callee: callee)
-        for option in parts.dropFirst() { try take(option) }
+        for option in parts.dropFirst() { try parseOption(option) }
         guard flowProtocol == .tcp || header == .none && !expectsHeader else {
             throw ConfigurationError(
                 "\"\(text)\" uses the PROXY protocol over UDP",
@@ -107,7 +109,7 @@ extension Publication {
     }
 
     /// Removes and returns the workload name between the two ports, if there is one.
-    private static func takeCallee(
+    private static func extractCallee(
         from place: inout String, _ namespace: String
     ) throws(ConfigurationError) -> WorkloadName? {
         var parts = place.split(separator: ":", omittingEmptySubsequences: false)
@@ -157,16 +159,16 @@ extension Publication {
         return (address, ports)
     }
 
-    private mutating func take(_ option: String) throws(ConfigurationError) {
+    private mutating func parseOption(_ option: String) throws(ConfigurationError) {
         let parts = option.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false).map(
             String.init)
         switch (parts[0], parts.count) {
         case ("from", 2): from.append(try IPNetwork(parsing: parts[1]))
-        case ("proxy", 2): header = try Publication.header(parts[1])
+        case ("proxy", 2): header = try Publication.parseProxyHeader(parts[1])
         case ("accept-proxy", 1): expectsHeader = true
-        case ("accept-proxy", 2): expectsHeader = try Publication.flag(parts[1], of: parts[0])
+        case ("accept-proxy", 2): expectsHeader = try Publication.parseBoolean(parts[1], of: parts[0])
         case ("own-host", 1): isOnOwnHost = true
-        case ("own-host", 2): isOnOwnHost = try Publication.flag(parts[1], of: parts[0])
+        case ("own-host", 2): isOnOwnHost = try Publication.parseBoolean(parts[1], of: parts[0])
         default:
             throw ConfigurationError(
                 "unknown publish option \"\(option)\"",
@@ -174,7 +176,7 @@ extension Publication {
         }
     }
 
-    private static func header(_ text: String) throws(ConfigurationError) -> ProxyHeader {
+    private static func parseProxyHeader(_ text: String) throws(ConfigurationError) -> ProxyHeader {
         switch text.lowercased() {
         case "v1", "1": return .v1
         case "v2", "2": return .v2
@@ -183,7 +185,7 @@ extension Publication {
         }
     }
 
-    private static func flag(_ text: String, of option: String) throws(ConfigurationError) -> Bool {
+    private static func parseBoolean(_ text: String, of option: String) throws(ConfigurationError) -> Bool {
         switch text.lowercased() {
         case "true", "yes", "on": return true
         case "false", "no", "off": return false
@@ -223,10 +225,10 @@ extension Publication {
         let fields = try CBORFields(array: item, of: "publish")
         address = fields[0]?.asText.flatMap { IPAddress(literal: $0) }
         try fields.require(address != nil || fields[0] == .null)
-        port = try ServicePort(fields.port(1), fields.choice(2))
+        port = try ServicePort(fields.port(1), fields.enumCase(2))
         target = try fields.port(3)
         from = try fields.texts(4, as: IPNetwork.init(parsing:))
-        header = try fields.choice(5)
+        header = try fields.enumCase(5)
         expectsHeader = try fields.bool(6)
         isOnOwnHost = fields.isTrue(7) || fields.isTrue(10)
         guard fields.has(7), !fields.isTrue(7) else { return }

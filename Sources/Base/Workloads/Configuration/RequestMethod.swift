@@ -23,14 +23,14 @@ package enum RequestMethod {
 
     /// Returns whether a byte may appear in a method name. Lowercase letters may not, because only some servers would treat `get`
     /// as `GET`.
-    package static func allows(_ byte: UInt8) -> Bool {
+    package static func isMethodCharacter(_ byte: UInt8) -> Bool {
         (0x41...0x5A).contains(byte) || (0x30...0x39).contains(byte) || byte == UInt8(ascii: "-")
             || byte == UInt8(ascii: "_")
     }
 
     /// Whether a request may have this method. CONNECT and PRI would start another protocol, which no rule covers.
     package static func isValid(_ method: String) -> Bool {
-        (1...bytesMaximum).contains(method.utf8.count) && method.utf8.allSatisfy(allows)
+        (1...bytesMaximum).contains(method.utf8.count) && method.utf8.allSatisfy(isMethodCharacter)
             && method != "CONNECT"
             && method != "PRI"
     }

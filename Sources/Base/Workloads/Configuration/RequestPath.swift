@@ -53,29 +53,29 @@ package struct RequestPath: Hashable, Sendable {
     }
 
     /// The normalized path in the lenient form that deny rules compare, which ignores letter case, whitespace and a final slash.
-    var loose: [UInt8] { Self.loosened(normalized) }
+    var lenientForm: [UInt8] { Self.makeLenient(normalized) }
 
     /// All paths that some server could interpret this one as, in the lenient form of deny rules; nil if servers disagree on
     /// where a parameter ends.
-    package var looseReadings: [[UInt8]]? {
+    package var lenientInterpretations: [[UInt8]]? {
         guard !hasSeparatorInParameter else { return nil }
-        guard raw != normalized else { return [loose] }
+        guard raw != normalized else { return [lenientForm] }
         // With several leading separators, also try the path without its first segment, because a URL parser reads the `a` of
         // //a/b as a host.
         let rest: ArraySlice<UInt8> = raw.drop(while: Self.isSeparator)
-        guard rest.startIndex > 1 else { return [loose, Self.loosened(raw)] }
+        guard rest.startIndex > 1 else { return [lenientForm, Self.makeLenient(raw)] }
         let tails: [ArraySlice<UInt8>] = [
             rest.drop { !Self.isSeparator($0) }, rest.drop { $0 != Self.slash },
         ]
-        return [loose, Self.loosened(raw)]
+        return [lenientForm, Self.makeLenient(raw)]
             + tails.compactMap { tail in
                 RequestPath(target: [Self.slash] + tail.flatMap { $0 == 0x20 ? Self.escape($0) : [$0] })?
-                    .loose
+                    .lenientForm
             }
     }
 
     /// Whether servers disagree on the number of this path's segments.
-    package var hasHiddenSegments: Bool {
+    package var hasAmbiguousSegments: Bool {
         let segments: [ArraySlice<UInt8>] = raw.dropFirst().split(
             separator: Self.slash, omittingEmptySubsequences: false)
         return !segments.dropLast(raw.last == Self.slash ? 1 : 0).allSatisfy(Self.isPlainSegment)
@@ -113,7 +113,7 @@ package struct RequestPath: Hashable, Sendable {
 
     /// Returns the path in a form that ignores letter case, a final slash, and whitespace, which some servers trim. 0xC2 is
     /// dropped because it starts the UTF-8 form of Latin-1 spaces.
-    private static func loosened(_ path: [UInt8]) -> [UInt8] {
+    private static func makeLenient(_ path: [UInt8]) -> [UInt8] {
         let text: String? = path.contains { $0 >= 0x80 } ? String(validating: path, as: UTF8.self) : nil
         var loose: [UInt8] = []
         loose.reserveCapacity(path.count + 1)

@@ -12,7 +12,7 @@ package struct RequestRule: Hashable, Sendable, CustomStringConvertible {
     private let hasSegmentWildcard: Bool
 
     /// Whether this rule uses syntax that builds up to commit fbf1f80b reject.
-    package var needsWideSyntax: Bool {
+    package var needsExtendedHTTPSyntax: Bool {
         hasSegmentWildcard || method.map(RequestMethod.extensions.contains) == true
     }
 
@@ -56,10 +56,10 @@ package struct RequestRule: Hashable, Sendable, CustomStringConvertible {
         // Reject wildcards in ambiguous paths. An escaped star, for example, would turn into a wildcard in the decoded form.
         guard
             !hasSegmentWildcard
-                || !path.hasHiddenSegments && PathPattern.haveSameStars(path.raw, path.normalized)
+                || !path.hasAmbiguousSegments && PathPattern.haveEqualWildcardCount(path.raw, path.normalized)
         else { throw error("has a wildcard beside %2A, %2F, \\, ; or //", fix: "write the plain path") }
         self.path = path
-        loosePath = path.loose
+        loosePath = path.lenientForm
         method = name == "*" ? nil : name
         description = "\(name) \(words[1])"
     }
@@ -67,8 +67,8 @@ package struct RequestRule: Hashable, Sendable, CustomStringConvertible {
     package func allows(_ method: String, _ request: RequestPath) -> Bool {
         guard self.method ?? method == method else { return false }
         if hasSegmentWildcard {
-            return PathPattern.matches(request.raw, path.raw, isPrefix: isPrefix)
-                && PathPattern.matches(request.normalized, path.normalized, isPrefix: isPrefix)
+            return PathPattern.matchesAllowRule(request.raw, path.raw, isPrefix: isPrefix)
+                && PathPattern.matchesAllowRule(request.normalized, path.normalized, isPrefix: isPrefix)
         }
         guard isPrefix else { return request == path }
         return request.raw.starts(with: path.raw) && request.normalized.starts(with: path.normalized)
@@ -84,7 +84,8 @@ package struct RequestRule: Hashable, Sendable, CustomStringConvertible {
         }
         if hasSegmentWildcard {
             return looseReadings.contains {
-                PathPattern.covers($0, loosePath, isPrefix: isPrefix, spansSegments: hasHiddenSegments)
+                PathPattern.matchesDenyRule(
+                    $0, loosePath, isPrefix: isPrefix, spansSegments: hasHiddenSegments)
             }
         }
         return looseReadings.contains { isPrefix ? $0.starts(with: loosePath) : $0 == loosePath }

@@ -10,17 +10,19 @@ extension WorkloadConfiguration {
     }
 
     /// Returns whether a port range in `serves` contains `port`.
-    package func isInRange(_ port: ServicePort) -> Bool {
+    package func isInServedRange(_ port: ServicePort) -> Bool {
         network.lastPorts.contains {
             $0.key.protocol == port.protocol && ($0.key.port...$0.value).contains(port.port)
         }
     }
 
     /// The numbers of all ports that `serves` names, those of ranges included.
-    var servedNumbers: Set<UInt16> { Set(serves.flatMap { $0.port...(network.lastPorts[$0] ?? $0.port) }) }
+    var servedPortNumbers: Set<UInt16> {
+        Set(serves.flatMap { $0.port...(network.lastPorts[$0] ?? $0.port) })
+    }
 
     /// Returns a served port's entry as it is written in `serves`.
-    func spelledPort(_ port: ServicePort) -> ConfigurationValue {
+    func configurationEntry(_ port: ServicePort) -> ConfigurationValue {
         guard port != .any else { return .text("any") }
         if let last = network.lastPorts[port] { return .text("\(port.port)-\(last)/\(port.protocol)") }
         let target = targets[port].map { [("to", ConfigurationValue.text("\($0)"))] } ?? []
@@ -35,20 +37,22 @@ extension WorkloadConfiguration {
     }
 
     /// The ports that `serves` lists individually, excluding ranges and `any`.
-    package var servesNamed: [ServicePort] { serves.filter { $0 != .any && network.lastPorts[$0] == nil } }
+    package var listedServedPorts: [ServicePort] {
+        serves.filter { $0 != .any && network.lastPorts[$0] == nil }
+    }
 
     /// Whether the program's listening sockets decide which ports it serves.
-    package var servesWhatListens: Bool {
+    package var servesDetectedPorts: Bool {
         (serves.isEmpty || serves.contains(.any) || !network.lastPorts.isEmpty) && !accepts.isEmpty && isNamed
     }
 
     /// Whether the workload may serve ports, either listed in `serves` or detected from its listening sockets.
-    package var isServer: Bool { !servesNamed.isEmpty || servesWhatListens }
+    package var isServer: Bool { !listedServedPorts.isEmpty || servesDetectedPorts }
 }
 
 extension ConfigurationKey {
     /// Returns a copy of this key whose entries may also map to another port of the program, or be a port range.
-    func withTargets() -> ConfigurationKey {
+    func supportingPortMappings() -> ConfigurationKey {
         let plain = self
         return ConfigurationKey(
             name: name, form: form, change: change, flag: flag, example: example, explanation: explanation,
@@ -91,7 +95,7 @@ extension ConfigurationKey {
                 try plain.read(port.description, names, &configuration)
                 configuration.targets[port] = target == port.port ? nil : target
             },
-            value: { configuration in .list(configuration.serves.map(configuration.spelledPort)) },
+            value: { configuration in .list(configuration.serves.map(configuration.configurationEntry)) },
             differs: {
                 plain.differs($0, $1) || $0.targets != $1.targets || $0.httpPorts != $1.httpPorts
                     || $0.portsBalancedByConnection != $1.portsBalancedByConnection
@@ -145,7 +149,7 @@ extension WorkloadConfiguration {
         var last: ServicePort?
         for item in items {
             let fields = try CBORFields(array: item, of: "serves", count: 3)
-            let served = try ServicePort(fields.port(0), fields.choice(1))
+            let served = try ServicePort(fields.port(0), fields.enumCase(1))
             let target = try fields.port(2)
             try fields.require(served.port != target && last.map { $0 < served } ?? true)
             found[served] = target

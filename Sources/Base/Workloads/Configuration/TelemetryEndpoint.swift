@@ -55,8 +55,8 @@ extension ConfigurationGrammar {
 
     package static func recordKeeping(
         _ text: String
-    ) throws(ConfigurationError) -> WorkloadConfiguration.RecordKeeping {
-        try word(text, of: "records", fix: "use optional or required")
+    ) throws(ConfigurationError) -> WorkloadConfiguration.RecordRequirement {
+        try parseKeyword(text, of: "records", fix: "use optional or required")
     }
 }
 

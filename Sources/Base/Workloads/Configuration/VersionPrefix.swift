@@ -52,7 +52,7 @@ package struct VersionPrefix: Hashable, Comparable, Sendable, CustomStringConver
     }
 
     /// All prefixes that match this version: for `2-1-3`, these are `2-1-3`, `2-1` and `2`.
-    package var covering: [VersionPrefix] {
+    package var matchingPrefixes: [VersionPrefix] {
         let cuts = label.utf8.indices.dropFirst().filter { label.utf8[$0] == VersionPrefix.hyphen }
         return [self] + cuts.map { VersionPrefix(label: String(label[..<$0])) }
     }

@@ -56,7 +56,7 @@ package struct WorkloadConfiguration: Hashable, Sendable {
     }
 
     /// How new flows are handled while their records can't be stored.
-    package enum RecordKeeping: String, Hashable, Sendable {
+    package enum RecordRequirement: String, Hashable, Sendable {
         /// New flows are allowed. Lost records are counted, and the records show a gap.
         case optional
         /// Flows are refused.
@@ -126,16 +126,16 @@ package struct WorkloadConfiguration: Hashable, Sendable {
     package var listen: [String]
     /// The `address:port` endpoints that announcements carry instead of the listening addresses.
     package var advertise: [String]
-    package var records: RecordKeeping
+    package var records: RecordRequirement
     /// The retention limits for flow records.
-    package var recordBound = RecordBound()
+    package var recordBound = RecordRetention()
     /// The collector that receives a span for each flow; nil for none.
     package var telemetry: TelemetryEndpoint?
     /// How much of the program's output is retained when it has no terminal; nil to retain none.
     package var log: OutputRetention?
     @Boxed package var health: HealthCheck?
-    package var restart = WorkloadSpec.Restart.always
-    package var needs: [Need] = []
+    package var restart = WorkloadSpec.RestartPolicy.always
+    package var needs: [StartDependency] = []
     @Boxed package var schedule = Schedule()
     /// The readiness check that must pass before callers can reach the workload; nil to be reachable as soon as it listens.
     @Boxed package var readiness: Readiness?
@@ -146,7 +146,7 @@ package struct WorkloadConfiguration: Hashable, Sendable {
     /// Whether each of several instances has its own address; nil if the config doesn't specify it.
     package var hasInstanceAddresses: Bool?
     /// The DNS aliases that the workload can use in addition to the names in the mesh.
-    package var names: [KnownName] = []
+    package var names: [NameAlias] = []
     @Boxed package var placement = PlacementSettings()
     /// The workload's resource limits.
     @Boxed package var limits = ResourceLimits()
@@ -167,12 +167,12 @@ package struct WorkloadConfiguration: Hashable, Sendable {
         }
 
         /// How to treat commands that are atomic only on their own replica: `SET NX`, `WATCH` and scripts.
-        package enum Conditional: String, Hashable, Sendable, CaseIterable {
+        package enum ConditionalCommandPolicy: String, Hashable, Sendable, CaseIterable {
             case allow, warn, deny
         }
 
         package var fsync = Fsync.interval
-        package var conditional = Conditional.allow
+        package var conditional = ConditionalCommandPolicy.allow
         /// The memory limit for keys and values, in bytes. Writes beyond it are rejected.
         package var memory: UInt64 = 256 << 20
         /// The number of replicas that vote on each change, with `strong` consistency.
@@ -267,8 +267,8 @@ extension WorkloadConfiguration {
         fields[Key.version] = .text(version)
         fields[Key.command] = .texts(command)
         fields[Key.user] = .text(user.spelling)
-        fields[Key.serves] = .array(serves.map(row))
-        fields[Key.accepts] = .array(accepts.map(\.row))
+        fields[Key.serves] = .array(serves.map(encodedServedPort))
+        fields[Key.accepts] = .array(accepts.map(\.encodedEntry))
         fields[Key.calls] = .array(
             calls.map {
                 .array([
@@ -284,7 +284,7 @@ extension WorkloadConfiguration {
         fields[Key.listen] = .texts(listen)
         fields[Key.advertise] = .texts(advertise)
         if records != .optional { fields[Key.records] = .text(records.rawValue) }
-        if recordBound != RecordBound() { fields[Key.recordBound] = recordBound.item }
+        if recordBound != RecordRetention() { fields[Key.recordBound] = recordBound.item }
         fields[Key.telemetry] = telemetry.map { .text($0.description) }
         if state != State() {
             fields[Key.state] = state.item
@@ -345,18 +345,18 @@ extension WorkloadConfiguration {
             calls.append(Call(target: target, port: row[1] == .null ? nil : try row.port(1)))
         }
         egress = try fields.array(Key.egress, "egress").map(Egress.init(pair:))
-        datapath = try fields.choice(Key.datapath, "datapath")
-        consistency = try fields.choice(Key.consistency, "consistency")
+        datapath = try fields.enumCase(Key.datapath, "datapath")
+        consistency = try fields.enumCase(Key.consistency, "consistency")
         sockets = try fields.texts(Key.sockets, "sockets")
         listen = try fields.texts(Key.listen, "listen")
         advertise = try fields.texts(Key.advertise, "advertise")
-        try readAdditions(fields)
+        try readNewerFields(fields)
     }
 
     /// Decodes the keys that are absent from the canonical forms of earlier versions.
-    private mutating func readAdditions(_ fields: CBORFields) throws(CBORError) {
+    private mutating func readNewerFields(_ fields: CBORFields) throws(CBORError) {
         if fields.has(Key.records) {
-            records = try fields.choice(Key.records, "records")
+            records = try fields.enumCase(Key.records, "records")
             try fields.require(records != .optional, "records")
         }
         if fields.has(Key.telemetry) {
@@ -370,16 +370,16 @@ extension WorkloadConfiguration {
         network = try NetworkSettings(fields[Key.network])
         try Egress.insert(fields.optionalArray(Key.egressRanges, "egress"), into: &egress)
         publish = try fields.optionalArray(Key.publish, "publish").map(Publication.init)
-        if let item = fields[Key.recordBound] { recordBound = try RecordBound(item) }
+        if let item = fields[Key.recordBound] { recordBound = try RecordRetention(item) }
         if let item = fields[Key.log] { log = try OutputRetention(item) }
         if let item = fields[Key.health] { health = try HealthCheck(item) }
         if fields.has(Key.restart) {
-            restart = try fields.choice(Key.restart, "restart")
+            restart = try fields.enumCase(Key.restart, "restart")
             try fields.require(restart != .always, "restart")
         }
         programs = try fields.optionalArray(Key.programs, "programs").map(WorkloadProgram.init)
         if fields.has(Key.ends) { ends = try fields.text(Key.ends, "ends") }
-        needs = try fields.optionalArray(Key.needs, "needs").map(Need.init)
+        needs = try fields.optionalArray(Key.needs, "needs").map(StartDependency.init)
         if let item = fields[Key.image] { image = try ImageSettings(item) }
         if fields.has(Key.runDirectories) {
             runDirectories = try fields.texts(Key.runDirectories, "run-directories")
@@ -395,7 +395,7 @@ extension WorkloadConfiguration {
         }
         if fields.has(Key.names) {
             names = try fields.texts(Key.names, "names") {
-                try ConfigurationGrammar.knownName($0, namespace: workload.namespace)
+                try ConfigurationGrammar.nameAlias($0, namespace: workload.namespace)
             }
         }
         if let item = fields[Key.placement] { placement = try PlacementSettings(item) }
@@ -424,8 +424,8 @@ extension WorkloadConfiguration.State {
 
     fileprivate init(_ item: CBOR) throws(CBORError) {
         let fields = try CBORFields(array: item, of: "state")
-        fsync = try fields.choice(0)
-        conditional = try fields.choice(1)
+        fsync = try fields.enumCase(0)
+        conditional = try fields.enumCase(1)
         memory = try fields.unsigned(2)
         if fields.has(3) {
             replicas = try fields.unsigned(3, "replicas", in: 1...Limits.stateReplicasMaximum)

@@ -20,8 +20,8 @@ package struct ImageDigests: Hashable, Sendable {
     }
 
     package subscript(name: ImageName) -> String? {
-        get { digests[name.full] ?? only }
-        set { digests[name.full] = newValue }
+        get { digests[name.fullName] ?? only }
+        set { digests[name.fullName] = newValue }
     }
 
     package var text: String {

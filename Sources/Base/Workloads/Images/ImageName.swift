@@ -48,9 +48,10 @@ package struct ImageName: Hashable, Sendable {
             if registry == "index.docker.io" { registry = ImageName.usualRegistry }
         }
         if registry == ImageName.usualRegistry, parts.count == 1 { parts.insert("library", at: 0) }
-        guard parts.allSatisfy(ImageName.isPart) else {
+        guard parts.allSatisfy(ImageName.isPathComponent) else {
             let lowered = written.lowercased()
-            guard lowered == written || parts.contains(where: { !ImageName.isPart($0.lowercased()) }) else {
+            guard lowered == written || parts.contains(where: { !ImageName.isPathComponent($0.lowercased()) })
+            else {
                 throw refusal("it has capital letters", "write \(lowered)")
             }
             throw refusal("path components may contain only a-z, 0-9 and single . _ -")
@@ -59,7 +60,7 @@ package struct ImageName: Hashable, Sendable {
         repository = parts.joined(separator: "/")
         self.digest = digest
         self.tag = tag ?? (digest == nil ? "latest" : nil)
-        guard full.utf8.count <= Limits.imageNameBytesMaximum else {
+        guard fullName.utf8.count <= Limits.imageNameBytesMaximum else {
             throw refusal("the full name is longer than \(Limits.imageNameBytesMaximum) bytes")
         }
     }
@@ -72,27 +73,29 @@ package struct ImageName: Hashable, Sendable {
     }
 
     /// The full name, with both tag and digest if they were written.
-    package var full: String {
+    package var fullName: String {
         "\(registry)/\(repository)" + (tag.map { ":\($0)" } ?? "") + (digest.map { "@\($0)" } ?? "")
     }
 
     /// The short name that people write, without the default parts.
-    package var familiar: String {
+    package var shortName: String {
         let parts = repository.split(separator: "/").map(String.init)
-        guard registry == ImageName.usualRegistry else { return full }
+        guard registry == ImageName.usualRegistry else { return fullName }
         let usual = ImageName.usualRegistry + "/"
         if parts.count == 2, parts[0] == "library" {
-            return String(full.dropFirst(usual.count + "library/".count))
+            return String(fullName.dropFirst(usual.count + "library/".count))
         }
         // Keep the registry if the name's first part would otherwise be parsed as a different registry.
-        return ImageName.isRegistry(parts[0]) ? full : String(full.dropFirst(usual.count))
+        return ImageName.isRegistry(parts[0]) ? fullName : String(fullName.dropFirst(usual.count))
     }
 
     /// The repository's last path component, such as `nginx` for `docker.io/library/nginx:1.27`.
-    package var lastPart: String { repository.split(separator: "/").last.map(String.init) ?? repository }
+    package var lastPathComponent: String {
+        repository.split(separator: "/").last.map(String.init) ?? repository
+    }
 
     /// Whether the registry is on this host's loopback interface, and so may use plain HTTP.
-    package var isLocal: Bool {
+    package var hasLocalRegistry: Bool {
         registry.hasPrefix("localhost:") || registry == "localhost" || registry.hasPrefix("[::1]")
             || registry.hasPrefix("127.")
     }
@@ -135,7 +138,7 @@ package struct ImageName: Hashable, Sendable {
     }
 
     /// Returns whether the text is a valid path component: lower-case letters and digits, with `.`, `_`, `__` or dashes between them.
-    private static func isPart(_ text: String) -> Bool {
+    private static func isPathComponent(_ text: String) -> Bool {
         var between = ""
         var isAfterLetter = false
         for character in text {

@@ -5,7 +5,7 @@ import Primitives
 
 extension WorkloadConfiguration {
     /// The version that appears in certificates, and therefore in policies, records, metrics and `mesh policy split`.
-    package var statedVersion: String {
+    package var effectiveVersion: String {
         guard version == WorkloadConfiguration.noVersion, let image = images.first,
             let tag = (try? ImageName(parsing: image.name))?.tag, tag != "latest",
             tag.utf8.count <= Limits.versionBytesMaximum

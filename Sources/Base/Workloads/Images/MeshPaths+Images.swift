@@ -31,15 +31,15 @@ extension MeshPaths {
     package var imageUpdatesDirectory: String { imagesDirectory + "/updates" }
     package var registryAccessFile: String { imagesDirectory + "/access" }
     package var registryAccessLockFile: String { registryAccessFile + ".lock" }
-    package var comingImagesDirectory: String { imagesDirectory + "/coming" }
+    package var incomingImagesDirectory: String { imagesDirectory + "/coming" }
     package var imageChangesDirectory: String { imagesDirectory + "/changes" }
 
     package func imageFile(_ name: ImageName) -> String {
-        "\(imageNamesDirectory)/\(SHA256.hash(Array(name.full.utf8)).hex)"
+        "\(imageNamesDirectory)/\(SHA256.hash(Array(name.fullName.utf8)).hex)"
     }
 
     package func imageFile(_ name: ImageName, pinned digest: String) -> String {
-        "\(pinnedImagesDirectory)/\(SHA256.hash(Array("\(name.full) \(digest)".utf8)).hex)"
+        "\(pinnedImagesDirectory)/\(SHA256.hash(Array("\(name.fullName) \(digest)".utf8)).hex)"
     }
 
     /// Returns the file that records why the last check for a newer image failed. It exists only after a failure.
@@ -64,7 +64,7 @@ extension MeshPaths {
     package static let ownFilesSubcommand: String = "mark-own-files"
 
     /// Returns the marker file that makes the workload's first instance wait for this host's reboot instead of moving.
-    package func ownFilesMark(of workload: WorkloadName) -> String {
+    package func localDataMarkerFile(of workload: WorkloadName) -> String {
         managedChangesDirectory(workload) + "/0/has-data"
     }
 
@@ -103,15 +103,15 @@ extension MeshPaths {
     package var lineageDirectory: String { state + "/lineage" }
     package var originsDirectory: String { state + "/origins" }
     /// The file with a random number that distinguishes this machine from others that have had its name.
-    package var machineFile: String { state + "/machine" }
+    package var machineIDFile: String { state + "/machine" }
 
     /// Returns the marker file that is locked while the launch's programs are in a long pause for a snapshot.
-    package func pauseMark(of launch: Int32) -> String { "\(runtime)/paused.\(launch)" }
+    package func pauseMarkerFile(of launch: Int32) -> String { "\(runtime)/paused.\(launch)" }
 
     /// Returns the marker file that exists while a volume's directory holds frozen files rather than data (`GeneratedVolume`).
     ///
     /// - Parameter volume: the volume, as `NAMESPACE/NAME`.
-    package func frozenMark(of volume: String) -> String {
+    package func frozenMarkerFile(of volume: String) -> String {
         "\(volumeRecordsDirectory)/frozen.\(volume.split(separator: "/").joined(separator: "."))"
     }
 

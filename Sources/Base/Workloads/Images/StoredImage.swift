@@ -96,7 +96,7 @@ extension StoredImage {
         return fields.encoded()
     }
 
-    package init(canonical bytes: [UInt8]) throws(VersionedFields.Refusal) {
+    package init(canonical bytes: [UInt8]) throws(VersionedFields.DecodingFailure) {
         let fields = try VersionedFields(
             canonical: bytes, of: "image", keys: Key.name...Key.hasOneOwner,
             later: [Key.index, Key.platforms]

@@ -1,6 +1,6 @@
 // The header of an entry in a tar stream, in the ustar, pax and GNU formats.
 
-package struct TarRefusal: Error, Equatable {
+package struct TarFormatError: Error, Equatable {
     package let reason: String
 
     package init(reason: String) { self.reason = reason }
@@ -38,7 +38,7 @@ package struct TarHeader {
         static let prefix: Range<Int> = 345..<500
     }
 
-    private static let damaged = TarRefusal(reason: "the stream is not a tar archive, or is damaged")
+    private static let damaged = TarFormatError(reason: "the stream is not a tar archive, or is damaged")
 
     private var block: [UInt8]
     package var name: [UInt8]
@@ -49,7 +49,7 @@ package struct TarHeader {
     /// Parses a header block. Returns nil for the block of zeros that ends a stream.
     ///
     /// - Parameter bytes: at least one block.
-    package init?(_ bytes: [UInt8]) throws(TarRefusal) {
+    package init?(_ bytes: [UInt8]) throws(TarFormatError) {
         let block: [UInt8] = Array(bytes.prefix(TarHeader.blockBytes))
         guard block.contains(where: { $0 != 0 }) else { return nil }
         guard try TarHeader.number(block[Field.checksum]) == TarHeader.checksum(of: block) else {
@@ -168,7 +168,7 @@ package struct TarHeader {
     }
 
     /// Parses a numeric field, which is either octal digits or GNU's binary form.
-    private static func number(_ field: ArraySlice<UInt8>) throws(TarRefusal) -> Int {
+    private static func number(_ field: ArraySlice<UInt8>) throws(TarFormatError) -> Int {
         if field.first == 0x80, field.dropFirst().dropLast(7).allSatisfy({ $0 == 0 }) {
             return field.suffix(7).reduce(0) { $0 << 8 | Int($1) }
         }
@@ -179,7 +179,7 @@ package struct TarHeader {
 }
 
 extension TarHeader.Overrides {
-    package mutating func add(_ header: TarHeader, _ content: ArraySlice<UInt8>) throws(TarRefusal) {
+    package mutating func add(_ header: TarHeader, _ content: ArraySlice<UInt8>) throws(TarFormatError) {
         switch header.type {
         case "L": name = Array(content.prefix { $0 != 0 })
         case "K": target = Array(content.prefix { $0 != 0 })
@@ -189,7 +189,7 @@ extension TarHeader.Overrides {
     }
 
     /// Parses pax extended header records, each of which is `LENGTH KEY=VALUE` and a newline.
-    private mutating func add(records: ArraySlice<UInt8>) throws(TarRefusal) {
+    private mutating func add(records: ArraySlice<UInt8>) throws(TarFormatError) {
         var rest: ArraySlice<UInt8> = records
         while !rest.isEmpty {
             let digits: ArraySlice<UInt8> = rest.prefix { $0 != 0x20 }
@@ -206,7 +206,7 @@ extension TarHeader.Overrides {
                 size = Int(String(decoding: value, as: UTF8.self))
                 guard let size, (0..<1 << 56).contains(size) else { throw TarHeader.damaged }
             case let other where other.hasPrefix("GNU.sparse"):
-                throw TarRefusal(reason: "the stream has a sparse file, which isn't supported")
+                throw TarFormatError(reason: "the stream has a sparse file, which isn't supported")
             default: break
             }
             rest = rest.dropFirst(length)

@@ -4,7 +4,7 @@ import Identity
 import Primitives
 
 package struct AddressBook: Sendable {
-    package struct Holder: Hashable, Sendable, CustomStringConvertible {
+    package struct AddressOwner: Hashable, Sendable, CustomStringConvertible {
         package let workload: WorkloadName
         /// The instance's label; nil if the address belongs to the workload as a whole.
         package let label: String?
@@ -18,7 +18,7 @@ package struct AddressBook: Sendable {
     private let domain: TrustDomainID
     private let hosts: [String]
     /// The owners of each address, keyed by the address in the original range (198.18.0.0/15).
-    private var holders: [UInt32: [Holder]] = [:]
+    private var holders: [UInt32: [AddressOwner]] = [:]
 
     package init(domain: TrustDomainID, hosts: [String], specs: [WorkloadSpec]) {
         self.domain = domain
@@ -29,30 +29,33 @@ package struct AddressBook: Sendable {
     /// Adds the addresses of the spec's workload and its instances, replacing the workload's previous entries.
     package mutating func add(_ spec: WorkloadSpec) {
         let name: WorkloadName = spec.workload
-        let own = Holder(workload: name, label: nil)
-        let address: UInt32 = VirtualAddresses.preferred(name, domain: domain)
+        let own = AddressOwner(workload: name, label: nil)
+        let address: UInt32 = VirtualAddresses.preferredAddress(name, domain: domain)
         if holders[address]?.contains(own) == true {
             holders = holders.mapValues { $0.filter { $0.workload != name } }
         }
         holders[address, default: []].append(own)
         guard let salt = spec.addressing?.salt else { return }
         for (address, label) in instances(of: spec, salt: salt) {
-            holders[address, default: []].append(Holder(workload: name, label: label))
+            holders[address, default: []].append(AddressOwner(workload: name, label: label))
         }
     }
 
     private func instances(of spec: WorkloadSpec, salt: UInt16) -> [(address: UInt32, label: String)] {
-        let labels: [String] = spec.placement.mostInstances.map { (0..<$0).map { "\($0 + 1)" } } ?? hosts
+        let labels: [String] =
+            spec.placement.maximumInstanceCount.map { (0..<$0).map { "\($0 + 1)" } } ?? hosts
         return labels.map { label in
             let tag = InstanceTag(label: label, salt: salt)
-            return (VirtualAddresses.preferred(spec.workload, instance: tag, domain: domain), tag.label)
+            return (
+                VirtualAddresses.preferredAddress(spec.workload, instance: tag, domain: domain), tag.label
+            )
         }
     }
 
     /// Returns a salt that gives each instance a free address, if there is one. Prefers the `former` salt, because changing it
     /// requires a restart.
     package func salt(for spec: WorkloadSpec, after former: UInt16?) -> UInt16 {
-        let own: UInt32 = VirtualAddresses.preferred(spec.workload, domain: domain)
+        let own: UInt32 = VirtualAddresses.preferredAddress(spec.workload, domain: domain)
         func isFree(_ salt: UInt16) -> Bool {
             var taken: Set<UInt32> = [own]
             return instances(of: spec, salt: salt).allSatisfy { address, _ in
@@ -65,7 +68,7 @@ package struct AddressBook: Sendable {
     }
 
     /// The address collisions: each instance whose address also belongs to another workload or instance.
-    package var clashes: [(instance: Holder, other: Holder)] {
+    package var collisions: [(instance: AddressOwner, other: AddressOwner)] {
         holders.filter { $0.value.count > 1 }.sorted { $0.key < $1.key }.compactMap { _, all in
             guard let index = all.lastIndex(where: { $0.label != nil }) else { return nil }
             return (all[index], all[index == 0 ? 1 : 0])
@@ -73,7 +76,7 @@ package struct AddressBook: Sendable {
     }
 
     /// Returns the owners of a virtual address, which may be in either half of any mesh range.
-    package func holders(at address: UInt32) -> [Holder] {
+    package func holders(at address: UInt32) -> [AddressOwner] {
         holders[MeshRange.original.first | address & 0xFFFF] ?? []
     }
 }

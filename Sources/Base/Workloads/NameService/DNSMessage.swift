@@ -28,7 +28,7 @@ package struct DNSQuestion: Hashable, Sendable {
     package var kind: Kind? { Kind(rawValue: type) }
 }
 
-package enum DNSRefusal: Error, Hashable, Sendable {
+package enum DNSQueryError: Error, Hashable, Sendable {
     /// The message is shorter than a header, or isn't a query, so it gets no response.
     case drop
     /// Respond with this response code and the query's id.
@@ -45,21 +45,21 @@ package enum DNSCode {
 }
 
 extension DNSQuestion {
-    package init(reading bytes: [UInt8]) throws(DNSRefusal) {
+    package init(reading bytes: [UInt8]) throws(DNSQueryError) {
         guard bytes.count >= 12, bytes[2] & 0x80 == 0 else { throw .drop }
         id = UInt16(bytes[0]) << 8 | UInt16(bytes[1])
-        let malformed = DNSRefusal.answer(id: id, code: DNSCode.formatError)
+        let malformed = DNSQueryError.answer(id: id, code: DNSCode.formatError)
         guard bytes[2] >> 3 & 0x0F == 0 else {
             throw .answer(id: id, code: DNSCode.notImplemented)
         }
         recursionDesired = bytes[2] & 1 == 1
-        guard DNSQuestion.count(bytes, at: 4) == 1 else { throw malformed }
+        guard DNSQuestion.readUInt16(bytes, at: 4) == 1 else { throw malformed }
         guard let (name, end) = DNSQuestion.name(in: bytes, at: 12), end + 4 <= bytes.count else {
             throw malformed
         }
         self.name = name
-        type = DNSQuestion.count(bytes, at: end)
-        guard DNSQuestion.count(bytes, at: end + 2) == 1 else {
+        type = DNSQuestion.readUInt16(bytes, at: end)
+        guard DNSQuestion.readUInt16(bytes, at: end + 2) == 1 else {
             throw .answer(id: id, code: DNSCode.refused)
         }
         section = Array(bytes[12..<end + 4])
@@ -67,16 +67,16 @@ extension DNSQuestion {
         hasEDNS = false
         // Check for an EDNS OPT record: the root name, type 41, and the payload size in the class field.
         let additional = end + 4
-        if DNSQuestion.count(bytes, at: 10) >= 1, DNSQuestion.count(bytes, at: 6) == 0,
-            DNSQuestion.count(bytes, at: 8) == 0, additional + 11 <= bytes.count,
-            bytes[additional] == 0, DNSQuestion.count(bytes, at: additional + 1) == 41
+        if DNSQuestion.readUInt16(bytes, at: 10) >= 1, DNSQuestion.readUInt16(bytes, at: 6) == 0,
+            DNSQuestion.readUInt16(bytes, at: 8) == 0, additional + 11 <= bytes.count,
+            bytes[additional] == 0, DNSQuestion.readUInt16(bytes, at: additional + 1) == 41
         {
             hasEDNS = true
-            payloadBytesMaximum = max(512, min(4096, Int(DNSQuestion.count(bytes, at: additional + 3))))
+            payloadBytesMaximum = max(512, min(4096, Int(DNSQuestion.readUInt16(bytes, at: additional + 3))))
         }
     }
 
-    static func count(_ bytes: [UInt8], at offset: Int) -> UInt16 {
+    static func readUInt16(_ bytes: [UInt8], at offset: Int) -> UInt16 {
         UInt16(bytes[offset]) << 8 | UInt16(bytes[offset + 1])
     }
 
@@ -127,7 +127,7 @@ extension DNSQuestion {
         var owner: Int = 12
         var end: Int = 12 + section.count
         for alias in aliases {
-            let name: [UInt8] = DNSQuestion.spelled(alias)
+            let name: [UInt8] = DNSQuestion.encodedName(alias)
             let bytes: [UInt8] = record(type: DNSQuestion.canonicalName, timeToLive, name, owner: owner)
             records.append(bytes)
             end += bytes.count
@@ -147,7 +147,7 @@ extension DNSQuestion {
         response(
             code: DNSCode.noError,
             records: [
-                record(type: Kind.ptr.rawValue, DNSQuestion.timeToLiveSeconds, DNSQuestion.spelled(name))
+                record(type: Kind.ptr.rawValue, DNSQuestion.timeToLiveSeconds, DNSQuestion.encodedName(name))
             ])
     }
 
@@ -159,13 +159,13 @@ extension DNSQuestion {
             // All SRV records have priority 0 and weight 0.
             let data =
                 [0, 0, 0, 0, UInt8(place.port >> 8), UInt8(place.port & 0xFF)]
-                + DNSQuestion.spelled(place.host)
+                + DNSQuestion.encodedName(place.host)
             return record(type: DNSQuestion.services, DNSQuestion.timeToLiveSeconds, data)
         }
         return response(code: DNSCode.noError, records: records)
     }
 
-    private static func spelled(_ name: String) -> [UInt8] {
+    private static func encodedName(_ name: String) -> [UInt8] {
         var data: [UInt8] = []
         for label in name.split(separator: ".") {
             data.append(UInt8(truncatingIfNeeded: label.utf8.count))
@@ -175,7 +175,7 @@ extension DNSQuestion {
     }
 
     /// Returns the response unchanged if it fits the resolver's UDP size, and otherwise one with the truncation bit and no records.
-    package func fitting(_ response: [UInt8]) -> [UInt8] {
+    package func truncatedToFit(_ response: [UInt8]) -> [UInt8] {
         guard response.count > payloadBytesMaximum else { return response }
         var short = self.response(code: response[3] & 0x0F, records: [])
         short[2] |= 0x02
@@ -183,7 +183,7 @@ extension DNSQuestion {
     }
 
     /// Returns a header-only error response, for a query that couldn't be parsed or isn't supported.
-    package static func refusal(id: UInt16, code: UInt8) -> [UInt8] {
+    package static func errorResponse(id: UInt16, code: UInt8) -> [UInt8] {
         [UInt8(id >> 8), UInt8(id & 0xFF), 0x80, 0x80 | code, 0, 0, 0, 0, 0, 0, 0, 0]
     }
 

@@ -8,14 +8,14 @@ extension DNSQuestion {
     ///
     /// Compression pointers in the records stay valid, because everything before the records keeps its length.
     package func answer(relaying response: [UInt8]) -> [UInt8]? {
-        guard response.count >= 12, response[2] & 0x80 != 0, DNSQuestion.count(response, at: 4) == 1,
+        guard response.count >= 12, response[2] & 0x80 != 0, DNSQuestion.readUInt16(response, at: 4) == 1,
             let (name, nameEnd) = DNSQuestion.name(in: response, at: 12), name == self.name,
             nameEnd + 4 == 12 + section.count, nameEnd + 4 <= response.count,
-            DNSQuestion.count(response, at: nameEnd) == type
+            DNSQuestion.readUInt16(response, at: nameEnd) == type
         else { return nil }
         let start = nameEnd + 4
         var end = start
-        for _ in 0..<DNSQuestion.count(response, at: 6) {
+        for _ in 0..<DNSQuestion.readUInt16(response, at: 6) {
             guard let next = DNSQuestion.endOfRecord(response, at: end) else { return nil }
             end = next
         }
@@ -43,7 +43,7 @@ extension DNSQuestion {
             if length == 0 { break }
         }
         guard offset + 10 <= bytes.count else { return nil }
-        let end = offset + 10 + Int(count(bytes, at: offset + 8))
+        let end = offset + 10 + Int(readUInt16(bytes, at: offset + 8))
         return end <= bytes.count ? end : nil
     }
 }

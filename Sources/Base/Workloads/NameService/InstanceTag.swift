@@ -30,7 +30,7 @@ package struct InstanceTag: Hashable, Comparable, Sendable {
 
 /// An instance's addressing information. The runner passes it to the launcher, the launcher to the sidecar, and the sidecar to
 /// its peers.
-package struct InstanceStatement: Hashable, Sendable {
+package struct InstanceAddressInfo: Hashable, Sendable {
     package var tag: InstanceTag
     /// The first labels of the DNS names that resolve to a list of the workload's instances, or `anyName` for all names.
     package var listNames: [String]
@@ -43,7 +43,7 @@ package struct InstanceStatement: Hashable, Sendable {
 
     package init(_ tag: InstanceTag, listNames: [String] = []) {
         self.tag = tag
-        self.listNames = Array(listNames.prefix(InstanceStatement.listNamesMaximum))
+        self.listNames = Array(listNames.prefix(InstanceAddressInfo.listNamesMaximum))
     }
 
     /// The label, salt and list names, separated by spaces.
@@ -62,7 +62,7 @@ package struct InstanceStatement: Hashable, Sendable {
     /// Returns whether the DNS name `name` resolves to a list of the workload's instances.
     package func isListed(by name: String) -> Bool {
         let first = String(name.prefix { $0 != "." })
-        return listNames.contains { $0 == InstanceStatement.anyName || $0 == first }
+        return listNames.contains { $0 == InstanceAddressInfo.anyName || $0 == first }
     }
 }
 
@@ -95,24 +95,24 @@ extension WorkloadSpec {
     /// - Parameters:
     ///   - number: the instance's 0-based slot number.
     ///   - host: the host's name; nil outside a domain.
-    package func statement(ofInstance number: UInt32, on host: String?) -> InstanceStatement? {
+    package func addressInfo(ofInstance number: UInt32, on host: String?) -> InstanceAddressInfo? {
         guard case .own(let salt, let listNames)? = addressing else { return nil }
         let label: String = (placement.count == .eachHost ? host : nil) ?? "\(UInt64(number) + 1)"
-        return InstanceStatement(InstanceTag(label: label, salt: salt), listNames: listNames)
+        return InstanceAddressInfo(InstanceTag(label: label, salt: salt), listNames: listNames)
     }
 
     /// Returns whether the two specs give their instances different addresses or list names, which can change only by a restart.
     package func hasOtherAddresses(than other: WorkloadSpec) -> Bool {
-        statement(ofInstance: 0, on: "host") != other.statement(ofInstance: 0, on: "host")
+        addressInfo(ofInstance: 0, on: "host") != other.addressInfo(ofInstance: 0, on: "host")
     }
 }
 
 extension PlacementSettings {
     /// The maximum number of instances that may run at once; nil if each host runs one.
-    package var mostInstances: UInt64? {
+    package var maximumInstanceCount: UInt64? {
         guard case .number(let number) = count else { return nil }
         return max(number, range?.most ?? 0)
     }
 
-    package var mayHaveSeveral: Bool { mostInstances != 0 && mostInstances != 1 }
+    package var mayHaveSeveralInstances: Bool { maximumInstanceCount != 0 && maximumInstanceCount != 1 }
 }

@@ -14,7 +14,7 @@ package enum MeshNames {
     package static let listPrefix = "tasks."
 
     /// The meaning of a queried DNS name to the mesh.
-    package enum Reading: Hashable, Sendable {
+    package enum ParsedName: Hashable, Sendable {
         case workload(WorkloadName)
         /// The instances of a workload that have a given version: `web.v--2.mesh`, `web.v--2.shop.mesh`.
         case version(WorkloadName, VersionPrefix)
@@ -29,7 +29,7 @@ package enum MeshNames {
 
     /// Replaces underscores with hyphens (`my_db` becomes `my-db`), because other tools' files allow `_` in names and workload
     /// names don't.
-    package static func dashed(_ text: String) -> String {
+    package static func replacingUnderscores(_ text: String) -> String {
         String(text.map { $0 == "_" ? "-" : $0 })
     }
 
@@ -38,11 +38,11 @@ package enum MeshNames {
     /// - Parameters:
     ///   - name: the name in lower case, without the trailing dot.
     ///   - namespace: the querying workload's namespace.
-    package static func read(_ name: String, namespace: String) -> Reading {
+    package static func parse(_ name: String, namespace: String) -> ParsedName {
         let labels = name.split(separator: ".", omittingEmptySubsequences: false).map(String.init)
         if labels.last == "mesh" {
-            let labels = labels.map(dashed)
-            if let subset = subset(labels, namespace: namespace) { return subset }
+            let labels = labels.map(replacingUnderscores)
+            if let subset = parseVersionOrInstance(labels, namespace: namespace) { return subset }
             let workload: WorkloadName? =
                 switch labels.count {
                 case 2: try? WorkloadName(namespace: namespace, name: labels[0])
@@ -65,7 +65,7 @@ package enum MeshNames {
         return .outside
     }
 
-    private static func subset(_ labels: [String], namespace: String) -> Reading? {
+    private static func parseVersionOrInstance(_ labels: [String], namespace: String) -> ParsedName? {
         guard labels.count == 3 || labels.count == 4,
             let workload = try? WorkloadName(
                 namespace: labels.count == 3 ? namespace : labels[2], name: labels[0])
@@ -82,7 +82,7 @@ package enum MeshNames {
         -> [(workload: WorkloadName, label: String, hasProject: Bool)]
     {
         guard !name.contains(".") else { return [] }
-        let whole: String = dashed(name)
+        let whole: String = replacingUnderscores(name)
         let short: [String] =
             whole.hasPrefix(namespace + "-") ? [String(whole.dropFirst(namespace.count + 1))] : []
         return ([whole] + short).flatMap { text in
@@ -98,7 +98,7 @@ package enum MeshNames {
     }
 
     /// Returns the DNS name for a PTR answer, in the form that a workload in `namespace` would use.
-    package static func spell(
+    package static func dnsName(
         _ workload: WorkloadName, version: VersionPrefix? = nil, instance: String? = nil, namespace: String
     ) -> String {
         let mark =

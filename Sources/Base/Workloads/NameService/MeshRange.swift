@@ -42,9 +42,9 @@ package struct MeshRange: Hashable, Sendable, CustomStringConvertible {
     /// The address of the name server that libslirp requires. Nothing is ever sent there.
     package var unusedNameServer: IPv4Address { IPv4Address(number: first + 2) }
     package var nameService: Endpoint { Endpoint(IPAddress(v4: first + 53), 53) }
-    package var state: Endpoint { Endpoint(IPAddress(v4: first + 63), MeshRange.statePort.port) }
+    package var stateEndpoint: Endpoint { Endpoint(IPAddress(v4: first + 63), MeshRange.statePort.port) }
     /// The gateway's MAC address, which libslirp uses as the source of its frames: 52:55 followed by the gateway's IP address.
-    package var gatewayHardware: HardwareAddress {
+    package var gatewayMACAddress: HardwareAddress {
         HardwareAddress(number: 0x5255_0000_0000 | UInt64(gateway.number))
     }
 
@@ -52,12 +52,12 @@ package struct MeshRange: Hashable, Sendable, CustomStringConvertible {
 
     /// Returns whether a workload can dial a peer at this address: it is in the lower /16, and isn't the gateway or the unused
     /// name server.
-    package func isDialled(_ address: IPv4Address) -> Bool {
+    package func isDialableAddress(_ address: IPv4Address) -> Bool {
         address.number >> 16 == first >> 16 && address != gateway && address != unusedNameServer
     }
 
     /// Returns the address in this range that has the same offset as `address` has in its own range.
-    package func twin(of address: UInt32) -> UInt32 { first | address & ~MeshRange.mask }
+    package func counterpart(of address: UInt32) -> UInt32 { first | address & ~MeshRange.mask }
 
     package func overlaps(_ network: IPNetwork) -> Bool {
         guard let number = network.address.v4 else { return false }
@@ -65,7 +65,7 @@ package struct MeshRange: Hashable, Sendable, CustomStringConvertible {
     }
 
     /// Returns the first private range that overlaps none of `taken`, or the original range if there is none.
-    package static func free(of taken: [IPNetwork]) -> MeshRange {
+    package static func firstRangeFree(of taken: [IPNetwork]) -> MeshRange {
         // Start far from the networks that routers, clouds and container engines allocate first.
         let steps: [UInt32] = Array(0..<128)
         let tens = steps.map { (step: UInt32) -> UInt32 in 0x0A00_0000 | ((99 &- step) % 128) << 17 }
@@ -110,5 +110,5 @@ package struct LaunchRanges: Hashable, Sendable {
         return range == own || range == alias || range == .original
     }
 
-    package var file: [UInt8] { Array(("\(own)\n" + (alias.map { "\($0)\n" } ?? "")).utf8) }
+    package var fileContents: [UInt8] { Array(("\(own)\n" + (alias.map { "\($0)\n" } ?? "")).utf8) }
 }

@@ -22,7 +22,7 @@ package struct NameQuestion: Hashable, Sendable {
 
     /// Whether the type denotes ordinary records. Types 128 to 255 are meta-queries such as zone transfers (RFC 6895 §3.1), and
     /// 41 is the OPT pseudo-record.
-    package var isOfRecords: Bool { type > 0 && type != 41 && !(128...255).contains(type) }
+    package var isOrdinaryRecordType: Bool { type > 0 && type != 41 && !(128...255).contains(type) }
 }
 
 package struct ServiceTarget: Hashable, Sendable {

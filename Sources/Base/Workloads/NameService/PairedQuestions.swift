@@ -8,19 +8,19 @@ import Identity
 import Primitives
 
 package struct PairedQuestions: Sendable {
-    private struct Asked: Hashable, Sendable {
+    private struct RecentQuery: Hashable, Sendable {
         var source: Endpoint
         var name: String
     }
 
     /// The recent A queries, newest last.
-    private var asked: [Asked] = []
+    private var asked: [RecentQuery] = []
 
     package init() {}
 
     /// Records a query, and returns whether it is an AAAA query that follows an A query for the same name from the same source.
     package mutating func isPaired(_ kind: NameQuestion.Kind, _ name: String, from source: Endpoint) -> Bool {
-        let question = Asked(source: source, name: name)
+        let question = RecentQuery(source: source, name: name)
         switch kind {
         case .a:
             asked.removeAll { $0 == question }

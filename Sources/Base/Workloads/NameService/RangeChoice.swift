@@ -22,13 +22,13 @@ package struct RangeChoice {
         let taken = hostNetworks + egressNetworks
         var former = kept ?? preset ?? (isEarlier ? .original : nil)
         if configuration.network.addresses == .private, former == .original { former = nil }
-        let own = former.flatMap { hidesEgress($0) ? nil : $0 } ?? MeshRange.free(of: taken)
+        let own = former.flatMap { shadowsEgress($0) ? nil : $0 } ?? MeshRange.firstRangeFree(of: taken)
         let other = own == .original ? MeshRange.usual : .original
         return LaunchRanges(own, alias: own == preset || taken.contains(where: other.overlaps) ? nil : other)
     }
 
     /// Returns whether `egress` lists a destination inside the range, which the range would make unreachable.
-    private func hidesEgress(_ range: MeshRange) -> Bool {
+    private func shadowsEgress(_ range: MeshRange) -> Bool {
         guard range != .original else { return false }
         let hasLAN = configuration.egress.contains { $0.destination == .addresses(.lan) }
         return egressNetworks.contains { $0.length >= 15 && range.overlaps($0) }

@@ -63,7 +63,7 @@ package struct VirtualAddresses: Sendable {
 
     /// Returns the address that `workload` or its instance gets if there is no collision. A sidecar's own workload always gets
     /// this address.
-    package static func preferred(
+    package static func preferredAddress(
         _ workload: WorkloadName, instance: InstanceTag? = nil, domain: TrustDomainID,
         in range: MeshRange = .original
     ) -> UInt32 {
@@ -76,7 +76,10 @@ package struct VirtualAddresses: Sendable {
     /// Returns the address of `workload`, assigning one if it has none. Returns nil if every address is taken.
     package mutating func assign(_ workload: WorkloadName) -> (address: UInt32, isNew: Bool)? {
         if let address = addressOf[workload] { return (address, false) }
-        guard let address = free(from: VirtualAddresses.preferred(workload, domain: domain, in: range)) else {
+        guard
+            let address = nextFreeAddress(
+                from: VirtualAddresses.preferredAddress(workload, domain: domain, in: range))
+        else {
             return nil
         }
         addressOf[workload] = address
@@ -95,10 +98,13 @@ package struct VirtualAddresses: Sendable {
     ) -> (address: UInt32, isNew: Bool)? {
         let name = VersionName(workload: workload, version: version)
         if let address = addressOfVersion[name] { return (address, false) }
-        guard let address = free(from: VirtualAddresses.preferred(workload, domain: domain, in: range)) else {
+        guard
+            let address = nextFreeAddress(
+                from: VirtualAddresses.preferredAddress(workload, domain: domain, in: range))
+        else {
             return nil
         }
-        take(address, for: name)
+        record(address, for: name)
         return (address, true)
     }
 
@@ -106,7 +112,8 @@ package struct VirtualAddresses: Sendable {
     /// workload has too many entries.
     package mutating func assign(_ workload: WorkloadName, instance tag: InstanceTag) -> UInt32? {
         if let known = instancesOf[workload]?[tag] { return known.address }
-        let address: UInt32 = VirtualAddresses.preferred(workload, instance: tag, domain: domain, in: range)
+        let address: UInt32 = VirtualAddresses.preferredAddress(
+            workload, instance: tag, domain: domain, in: range)
         guard !isTaken(address), instancesOf[workload]?.count ?? 0 < VirtualAddresses.instancesMaximum else {
             return nil
         }
@@ -131,15 +138,15 @@ package struct VirtualAddresses: Sendable {
     }
 
     /// Whether the table could give this address to a workload or an instance.
-    package func isOfWorkloads(_ address: UInt32) -> Bool { address &- first < VirtualAddresses.count }
+    package func isAssignable(_ address: UInt32) -> Bool { address &- first < VirtualAddresses.count }
 
-    private mutating func take(_ address: UInt32, for name: VersionName) {
+    private mutating func record(_ address: UInt32, for name: VersionName) {
         addressOfVersion[name] = address
         workloadAt[address] = name.workload
         versionAt[address] = name.version
     }
 
-    private func free(from preferred: UInt32) -> UInt32? {
+    private func nextFreeAddress(from preferred: UInt32) -> UInt32? {
         guard workloadAt.count + instanceAt.count < VirtualAddresses.count else { return nil }
         var offset = preferred - first
         while isTaken(first + offset) {
@@ -161,8 +168,8 @@ package struct VirtualAddresses: Sendable {
         return found == VirtualAddresses.siblings ? own ?? found : found ?? instanceRow(at: address)?.workload
     }
 
-    package static func localHalf(of address: UInt32) -> UInt32 { address + localOffset }
-    package static func isLocalHalf(_ address: UInt32) -> Bool { address & networkBit != 0 }
+    package static func loopbackSourceAddress(of address: UInt32) -> UInt32 { address + localOffset }
+    package static func isLoopbackSourceAddress(_ address: UInt32) -> Bool { address & networkBit != 0 }
 
     // MARK: IPv6
 
@@ -176,7 +183,7 @@ package struct VirtualAddresses: Sendable {
     /// one in the alias range is mapped to `range`.
     package func v4(of address: IPAddress) -> UInt32? {
         if let number = address.v4 {
-            return MeshRange(containing: number) == alias ? range.twin(of: number) : number
+            return MeshRange(containing: number) == alias ? range.counterpart(of: number) : number
         }
         let isOurs = address.high & ~VirtualAddresses.localBit == VirtualAddresses.prefix(of: domain)
         guard isOurs, address.low <= 0xFFFF else { return nil }
@@ -230,7 +237,7 @@ package struct VirtualAddresses: Sendable {
         for row in fields[2]?.asArray ?? [] {
             let (address, workload, version) = try read(row)
             guard let version, workloadAt[address] == nil else { throw .unexpected(field: "addresses") }
-            take(address, for: VersionName(workload: workload, version: version))
+            record(address, for: VersionName(workload: workload, version: version))
         }
     }
 

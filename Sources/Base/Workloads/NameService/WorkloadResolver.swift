@@ -10,7 +10,7 @@ package enum WorkloadResolver {
     package static let port: UInt16 = 53
 
     /// Whether a resolv.conf is a workload's.
-    package static func isNamed(in file: [UInt8]) -> Bool {
+    package static func isConfigured(in file: [UInt8]) -> Bool {
         servers(in: file).contains { server in
             guard let range = server.v4.map({ MeshRange(containing: $0) }),
                 range.nameService.address == server

@@ -11,7 +11,7 @@ package struct AssociationEviction: Sendable {
     /// Returns about an eighth of the associations at most, choosing those that have been idle longest.
     ///
     /// - Parameter all: each association with its last use. After an attempt that finds too few, it isn't evaluated for a short time.
-    package mutating func choose<Key>(
+    package mutating func selectVictims<Key>(
         among all: @autoclosure () -> [(Key, MonotonicTime)], at now: MonotonicTime
     ) -> [Key] {
         guard now >= nextAttempt else { return [] }

@@ -31,8 +31,9 @@ package struct HostRoutes: Sendable {
     package func warning(for egress: [WorkloadConfiguration.Egress]) -> ConfigurationError? {
         // Treat a /1 route as a default route, because VPNs replace the default route with its two halves.
         guard hasGlobalIPv6, !networks.contains(where: { $0.length <= 1 }) else { return nil }
-        let closed: [String] = egress.filter { $0.futility == nil && !hasRoute(to: $0.destination) }.map(
-            \.spelling)
+        let closed: [String] = egress.filter { $0.reasonNeverMatches == nil && !hasRoute(to: $0.destination) }
+            .map(
+                \.spelling)
         guard !closed.isEmpty else { return nil }
         return ConfigurationError(
             "egress to \(closed.joined(separator: ", ")) has no route: this host has IPv6 but no IPv4 "

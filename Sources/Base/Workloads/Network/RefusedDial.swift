@@ -91,5 +91,7 @@ package struct SentPacket {
 
 extension IPAddress {
     /// Whether this is a multicast address or the broadcast address.
-    package var isForMany: Bool { v4.map { $0 >> 28 == 14 || $0 == .max } ?? (high >> 56 == 0xFF) }
+    package var isMulticastOrBroadcast: Bool {
+        v4.map { $0 >> 28 == 14 || $0 == .max } ?? (high >> 56 == 0xFF)
+    }
 }

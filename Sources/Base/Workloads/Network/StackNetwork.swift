@@ -31,7 +31,7 @@ package enum AddressReach: Hashable, Sendable {
 extension IPv4Address {
     /// Whether the address is link-local or a cloud metadata service, which reveals information about the machine, including its
     /// credentials.
-    package var isForHostAlone: Bool {
+    package var isLinkLocalOrMetadata: Bool {
         switch number {
         // 169.254/16, and the metadata addresses of Azure, Alibaba and Oracle, which are outside that range.
         case 0xA9FE_0000...0xA9FE_FFFF, 0xA83F_8110, 0x6464_64C8, 0xC000_00C0: true

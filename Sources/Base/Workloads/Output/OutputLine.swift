@@ -47,7 +47,7 @@ package struct OutputLine: Equatable, Sendable {
     package static let textBytesMaximum = 16 << 10
 
     /// Returns the `TIME STREAM TAG ` prefix of an entry that is written at `time`.
-    package static func head(_ time: WallTime, _ stream: Stream, isWhole: Bool) -> [UInt8] {
+    package static func entryPrefix(_ time: WallTime, _ stream: Stream, isWhole: Bool) -> [UInt8] {
         Array("\(time.rfc3339) \(stream.rawValue) \(isWhole ? "F" : "P") ".utf8)
     }
 }

@@ -24,7 +24,7 @@ package struct OutputRetention: Hashable, Sendable, CustomStringConvertible {
 
 extension ConfigurationGrammar {
     /// Parses `10mb`, `10mb,keep=3`, `file` for the default size, or `none`, for which it returns nil.
-    package static func outputKeeping(_ text: String) throws(ConfigurationError) -> OutputRetention? {
+    package static func outputRetention(_ text: String) throws(ConfigurationError) -> OutputRetention? {
         let fix = "write 10mb, 10mb,keep=3, file or none"
         let parts = text.lowercased().split(separator: ",", omittingEmptySubsequences: false).map(String.init)
         var keeping = OutputRetention()

@@ -46,9 +46,9 @@ extension PlacementSettings {
     package func time(of claim: Claim) -> UInt64 { claims[claim.key] ?? 0 }
 
     /// Returns the time since which the workload's sites have claimed this port, or nil if they don't use it.
-    package func siteTime(at port: ServicePort) -> UInt64? {
+    package func siteClaimTime(at port: ServicePort) -> UInt64? {
         claims[Claim.sitePort(port).key]
-            ?? (sites.contains { !$0.isClosed && $0.ports.contains(port) } ? 0 : nil)
+            ?? (sites.contains { !$0.deniesAllClients && $0.ports.contains(port) } ? 0 : nil)
     }
 }
 
@@ -56,7 +56,7 @@ extension WorkloadSpec {
     private var claims: Set<Claim> {
         Set(
             published.map { .published($0.port) }
-                + placement.sites.filter { !$0.isClosed }.flatMap {
+                + placement.sites.filter { !$0.deniesAllClients }.flatMap {
                     $0.ports.map(Claim.sitePort) + $0.names.map($0.claim)
                 })
     }
@@ -65,7 +65,7 @@ extension WorkloadSpec {
     ///
     /// - Parameter wasStopped: whether the workload was stopped. Its port claims then count as new, because other workloads were
     ///   free to take the ports.
-    package mutating func noteClaims(after former: WorkloadSpec?, wasStopped: Bool, at time: UInt64) {
+    package mutating func updateClaimTimes(after former: WorkloadSpec?, wasStopped: Bool, at time: UInt64) {
         let before: Set<Claim> = former?.claims ?? []
         var times: [UInt64: UInt64] = [:]
         for claim in claims {
@@ -76,11 +76,11 @@ extension WorkloadSpec {
     }
 
     /// Returns an error for each published port that exposes a protected site's program without the site's access control.
-    package func siteBypasses(among lines: [Publication]) -> [ConfigurationError] {
+    package func accessControlBypassErrors(among lines: [Publication]) -> [ConfigurationError] {
         lines.compactMap { line in
             guard line.callee == nil, line.port.protocol == .tcp, line.address?.isLoopback != true,
                 let site = placement.sites.first(where: { site in
-                    site.isGuarded && !site.isClosed && site.port == line.target
+                    site.hasAccessControl && !site.deniesAllClients && site.port == line.target
                         && (!site.passwords.isEmpty || !site.login.isEmpty || line.from.isEmpty)
                 })
             else { return nil }

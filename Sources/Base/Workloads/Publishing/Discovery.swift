@@ -3,11 +3,11 @@
 import Identity
 import Primitives
 
-package enum DiscoveryGroup: CaseIterable, Sendable {
+package enum MulticastDiscoveryGroup: CaseIterable, Sendable {
     case mdns, ssdp
 
     package init?(_ endpoint: Endpoint) {
-        guard let group = DiscoveryGroup.allCases.first(where: { $0.endpoint == endpoint }) else {
+        guard let group = MulticastDiscoveryGroup.allCases.first(where: { $0.endpoint == endpoint }) else {
             return nil
         }
         self = group
@@ -20,13 +20,13 @@ package enum DiscoveryGroup: CaseIterable, Sendable {
     }
 
     /// Returns whether replies to the message are sent to its source port, rather than to the multicast group.
-    package func isAnsweredDirectly(_ data: [UInt8], fromPort port: UInt16) -> Bool {
+    package func expectsUnicastReply(_ data: [UInt8], fromPort port: UInt16) -> Bool {
         self == .mdns ? port != endpoint.port : data.starts(with: "M-SEARCH".utf8)
     }
 
     /// Rewrites an mDNS query so that all its questions request multicast answers (RFC 6762 §5.4). A unicast answer to port 5353
     /// of the querier's address would bypass the relay.
-    package func askingGroup(_ data: [UInt8]) -> [UInt8] {
+    package func requestingMulticastAnswers(_ data: [UInt8]) -> [UInt8] {
         guard self == .mdns, data.count > 12, data[2] & 0x80 == 0 else { return data }
         var (data, offset) = (data, 12)
         for _ in 0..<(Int(data[4]) << 8 | Int(data[5])) {
@@ -102,7 +102,7 @@ package struct DiscoveryDatagram: Hashable, Sendable {
 }
 
 /// The workload's network interface, which connects it to the mesh.
-package enum WorkloadDevice {
+package enum WorkloadInterface {
     package static let name = "eth0"
     /// The candidate interface indexes on `veth`, of which the first free one is used. No other interface has the last one.
     package static let indexes: [Int32] = [10, 1_000]

@@ -22,18 +22,18 @@ extension WorkloadConfiguration {
     }
 
     /// The index of the `accepts` entry that admits the hosts' gateways, if there is one.
-    var gatewayRule: Int? {
+    var gatewayAcceptIndex: Int? {
         accepts.firstIndex { $0.from == WorkloadName.gateway.pattern && $0.requests.isEmpty }
     }
 
     /// The ports that gateways may call in addition to the automatically detected ones. So a program that listens only on
     /// 127.0.0.1 is reachable through its published port, as it is without a gateway.
     package var gatewayPorts: [ServicePort] {
-        guard servesWhatListens, let index = gatewayRule else { return [] }
+        guard servesDetectedPorts, let index = gatewayAcceptIndex else { return [] }
         return accepts[index].ports.map { ServicePort($0, .tcp) }
     }
 
-    func publishedUncalled() -> [Contradiction] {
+    func publishTargetErrors() -> [Contradiction] {
         publish.enumerated().compactMap { index, line in
             guard let callee = line.callee else { return nil }
             let error: ConfigurationError

@@ -17,10 +17,12 @@ package enum GatewayPlan {
         let held = current?.publish ?? []
         var claims: [(time: UInt64, rank: Int, line: Publication)] = []
         for spec in specs {
-            for line in spec.gatewayLines {
+            for line in spec.gatewayPublications {
                 let time: UInt64 = spec.placement.time(of: .published(line.port))
-                guard !sites.contains(where: { $0.siteTime(at: line.port) ?? .max < time }) else { continue }
-                let isHeld: Bool = held.contains { $0.callee == line.callee && $0.hasSocket(of: line) }
+                guard !sites.contains(where: { $0.siteClaimTime(at: line.port) ?? .max < time }) else {
+                    continue
+                }
+                let isHeld: Bool = held.contains { $0.callee == line.callee && $0.sharesSocket(of: line) }
                 claims.append((time, isHeld ? 0 : 1, line))
             }
         }
@@ -49,7 +51,8 @@ package enum GatewayPlan {
         }
         let text =
             "mesh: 1\nnamespace: \(gateway.workload.namespace)\nworkload: \(gateway.workload.name)\n"
-            + list("calls", gateway.calls.map(\.spelling)) + list("publish", gateway.publish.map(\.text))
+            + list("calls", gateway.calls.map(\.spelling))
+            + list("publish", gateway.publish.map(\.spellingWithOptions))
         var spec = WorkloadSpec(
             workload: gateway.workload, configuration: Array(text.utf8), source: "mesh", directory: "/")
         spec.compiled = gateway.encoded()
@@ -60,7 +63,7 @@ package enum GatewayPlan {
 
 extension WorkloadSpec {
     /// The spec's published ports, as `publish` entries of a gateway that forwards to this workload.
-    package var gatewayLines: [Publication] {
+    package var gatewayPublications: [Publication] {
         published.map { publication in
             var line = publication
             line.callee = workload
@@ -72,7 +75,7 @@ extension WorkloadSpec {
 extension WorkloadConfiguration {
     /// Allows `opener`, the workload that opens this one's published ports, to call their target ports. Other callers' access is
     /// unchanged. Uses only config keys that earlier releases know.
-    package mutating func accept(_ opener: WorkloadName, for published: [Publication]) {
+    package mutating func allowCalls(_ opener: WorkloadName, for published: [Publication]) {
         let targets = Set(published.map { ServicePort($0.target, $0.port.protocol) }).sorted()
         if serves.isEmpty {
             // With an empty `serves`, TCP ports are detected automatically, but UDP ports must be listed or covered by `any`.
@@ -80,12 +83,12 @@ extension WorkloadConfiguration {
                 serves = accepts.isEmpty ? targets : [.any]
             }
         } else if !serves.contains(.any),
-            case let more = targets.filter({ !serves.contains($0) && !isInRange($0) }),
+            case let more = targets.filter({ !serves.contains($0) && !isInServedRange($0) }),
             !more.isEmpty
         {
             for index in accepts.indices where accepts[index].ports.isEmpty && accepts[index].requests.isEmpty
             {
-                accepts[index].ports = servedNumbers.sorted()
+                accepts[index].ports = servedPortNumbers.sorted()
             }
             serves += more
         }

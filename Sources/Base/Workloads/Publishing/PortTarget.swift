@@ -26,22 +26,22 @@ package struct PortTarget: Hashable, Sendable {
     package init?(_ word: String) {
         let parts = word.split(whereSeparator: { $0 == "=" || $0 == ":" }).map(String.init)
         guard parts.count == 3, let port = try? ServicePort(parsing: parts[0]), let target = UInt16(parts[2]),
-            target > 0, case .workload(let callee) = MeshNames.read(parts[1], namespace: "")
+            target > 0, case .workload(let callee) = MeshNames.parse(parts[1], namespace: "")
         else { return nil }
         self.init(port: port, callee: callee, target: target)
     }
 
-    package var word: String {
-        "\(port.port)\(port.protocol == .udp ? "/udp" : "")=\(name):\(target)"
+    package var commandArgument: String {
+        "\(port.port)\(port.protocol == .udp ? "/udp" : "")=\(dnsName):\(target)"
     }
 
     /// The callee's DNS name.
-    package var name: String { "\(callee.name).\(callee.namespace).mesh" }
+    package var dnsName: String { "\(callee.name).\(callee.namespace).mesh" }
 }
 
 extension WorkloadConfiguration {
     /// Returns the workload and port that a published port is forwarded to, or nil if that is this workload itself.
-    package func way(of publication: Publication) -> PortTarget? {
+    package func forwardingTarget(of publication: Publication) -> PortTarget? {
         let port = ServicePort(publication.target, publication.port.protocol)
         if let callee = publication.callee {
             return PortTarget(port: port, callee: callee, target: port.port)
@@ -52,15 +52,15 @@ extension WorkloadConfiguration {
         }
     }
 
-    package var isPortRelay: Bool { workload.isOfMesh && command.starts(with: PortTarget.command) }
+    package var isPortRelay: Bool { workload.isSystemWorkload && command.starts(with: PortTarget.command) }
 
     /// A port relay's config converted to a launch without a program. Any other config is unchanged.
-    package var withoutRelay: WorkloadConfiguration {
+    package var withoutRelayProgram: WorkloadConfiguration {
         guard isPortRelay else { return self }
         var direct = self
         direct.command = []
         direct.publish = publish.compactMap { publication in
-            guard let way = way(of: publication) else { return nil }
+            guard let way = forwardingTarget(of: publication) else { return nil }
             var line = publication
             line.callee = way.callee
             line.target = way.target
@@ -72,7 +72,7 @@ extension WorkloadConfiguration {
 
 extension WorkloadName {
     /// Whether this is one of mesh's own system workloads.
-    package var isOfMesh: Bool { IdentityPattern.meshOwn.matches(self) }
+    package var isSystemWorkload: Bool { IdentityPattern.meshOwn.matches(self) }
 
     /// The name of the port relay: the workload that opens this workload's published ports on hosts of earlier releases.
     package var portRelay: WorkloadName {

@@ -17,7 +17,7 @@ package enum ProxyProtocol {
         }
     }
 
-    package enum Reading: Hashable, Sendable {
+    package enum ParseResult: Hashable, Sendable {
         case header(Header)
         /// The bytes so far may be the start of a header.
         case incomplete
@@ -65,14 +65,14 @@ package enum ProxyProtocol {
     // MARK: Reading
 
     /// Parses the first bytes of a connection.
-    package static func read(_ bytes: [UInt8]) -> Reading {
+    package static func read(_ bytes: [UInt8]) -> ParseResult {
         if bytes.starts(with: signature.prefix(bytes.count)) { return readBinary(bytes) }
         let name = Array("PROXY ".utf8)
         guard bytes.prefix(name.count).elementsEqual(name.prefix(bytes.count)) else { return .none }
         return readText(bytes)
     }
 
-    private static func readText(_ bytes: [UInt8]) -> Reading {
+    private static func readText(_ bytes: [UInt8]) -> ParseResult {
         // A version 1 header has at most 107 bytes.
         guard let end = bytes.prefix(107).firstIndex(of: 0x0A) else {
             return bytes.count < 107 ? .incomplete : .none
@@ -88,7 +88,7 @@ package enum ProxyProtocol {
         return .header(Header(client: Endpoint(source, port), byteCount: end + 1))
     }
 
-    private static func readBinary(_ bytes: [UInt8]) -> Reading {
+    private static func readBinary(_ bytes: [UInt8]) -> ParseResult {
         guard bytes.count >= 16 else { return .incomplete }
         let length = Int(bytes[14]) << 8 | Int(bytes[15])
         let count = 16 + length

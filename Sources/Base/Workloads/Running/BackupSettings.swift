@@ -65,7 +65,7 @@ package struct BackupSettings: Hashable, Sendable {
 
     /// Validates a backup destination. Repository types that restic reaches by starting another program aren't supported.
     package static func repository(_ text: String) throws(ConfigurationError) -> String {
-        let isHost = text.hasPrefix("host:") && WorkloadName.isLabel(String(text.dropFirst(5)))
+        let isHost = text.hasPrefix("host:") && WorkloadName.isDNSLabel(String(text.dropFirst(5)))
         guard isHost || ["/", "s3:", "b2:", "rest:"].contains(where: text.hasPrefix) else {
             throw ConfigurationError(
                 "\"\(text)\" is not a valid backup destination",

@@ -31,7 +31,7 @@ package struct ProjectIdentity: Hashable, Sendable {
             namespace: fields.text(0), name: fields.text(1), writtenName: fields.text(2),
             followsLinks: fields.bool(3))
         // Validate the namespace, because it becomes the name of a file.
-        try fields.require(WorkloadName.isLabel(namespace), "namespace")
+        try fields.require(WorkloadName.isDNSLabel(namespace), "namespace")
     }
 }
 

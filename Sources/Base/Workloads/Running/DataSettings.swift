@@ -4,7 +4,7 @@ import Primitives
 
 package struct DataSettings: Hashable, Sendable {
     /// The mounts that aren't treated as the workload's data, each identified by its target or its source.
-    package struct Exceptions: Hashable, Sendable {
+    package struct ExcludedMounts: Hashable, Sendable {
         package var scratch: [String] = []
         package var shared: [String] = []
         package var local: [String] = []
@@ -39,7 +39,7 @@ package struct DataSettings: Hashable, Sendable {
     package var leaseOrigin: LeaseOrigin?
     /// The id of the machine that had the home host's name; 0 if unknown. No other machine of that name may create a new volume.
     package var homeMachine: UInt64 = 0
-    package var exceptions = Exceptions()
+    package var exceptions = ExcludedMounts()
     /// The maximum time for which the program is paused for a snapshot, in seconds.
     package var pauseSeconds: UInt64 = 1
     /// Whether the service has its own home host and snapshots, separate from the rest of its project.
@@ -79,7 +79,7 @@ package struct DataSettings: Hashable, Sendable {
         let grouping: [CBOR] = group.isEmpty && !isIndependent ? [] : [.text(group), .bool(isIndependent)]
         let pause: [CBOR] = pauseSeconds == 1 && grouping.isEmpty ? [] : [.unsigned(pauseSeconds)]
         let more: [CBOR] =
-            homeMachine == 0 && exceptions == Exceptions() && pause.isEmpty
+            homeMachine == 0 && exceptions == ExcludedMounts() && pause.isEmpty
             ? []
             : [
                 .unsigned(homeMachine), .texts(exceptions.scratch), .texts(exceptions.shared),

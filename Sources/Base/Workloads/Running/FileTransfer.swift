@@ -13,7 +13,7 @@ package struct FileTransfer: Hashable, Sendable {
     }
 
     /// The environment variable that passes a transfer to `mesh exec`, or to a launch of a stopped instance. Earlier releases
-    /// ignore it, and run `tarWords`.
+    /// ignore it, and run `tarCommand`.
     package static let variableName: String = "MESH_FILE_TRANSFER"
 
     package let action: Action
@@ -31,7 +31,7 @@ package struct FileTransfer: Hashable, Sendable {
     }
 
     /// The equivalent tar command.
-    package var tarWords: [String] {
+    package var tarCommand: [String] {
         switch action {
         case .test: ["tar", "-cf", "/dev/null", "--no-recursion", directory + "/."]
         case .pack: ["tar", followsLink ? "-chf" : "-cf", "-", "-C", directory, "./" + name]
@@ -51,7 +51,7 @@ package struct FileTransfer: Hashable, Sendable {
 extension FileTransfer {
     init(_ item: CBOR) throws(CBORError) {
         let fields = try CBORFields(array: item, of: "file transfer", atLeast: 5)
-        try self.init(fields.choice(0), in: fields.text(1))
+        try self.init(fields.enumCase(0), in: fields.text(1))
         (name, followsLink, keepsOwners) = (try fields.text(2), fields.isTrue(3), fields.isTrue(4))
     }
 

@@ -29,14 +29,14 @@ package struct HealthCheck: Hashable, Sendable {
     package init(test: Test) { self.test = test }
 
     /// The request that makes a launch run the check once.
-    package var order: ProgramOrder {
+    package var runRequest: ProgramExecRequest {
         switch test {
         case .command(let words):
-            var order = ProgramOrder(words: words.map { Array($0.utf8) })
+            var order = ProgramExecRequest(words: words.map { Array($0.utf8) })
             order.program = program
             return order
         case .probe(let probe):
-            var order = ProgramOrder(words: [Array("check".utf8)])
+            var order = ProgramExecRequest(words: [Array("check".utf8)])
             order.probe = probe
             return order
         }
@@ -191,7 +191,7 @@ extension HealthCheck {
     }
 
     /// The error in these settings; nil if they are consistent.
-    package var contradiction: ConfigurationError? {
+    package var validationError: ConfigurationError? {
         if interval < Limits.healthIntervalMinimum || startInterval < Limits.healthIntervalMinimum {
             return ConfigurationError(
                 "the health check interval is too short", fix: "write interval: 1s, or more")
@@ -232,7 +232,7 @@ extension HealthCheck {
         startPeriod = try fields.duration(5, maximum: Limits.healthDurationMaximum)
         startInterval = try fields.duration(6, maximum: Limits.healthDurationMaximum)
         program = fields[7]?.asText
-        try fields.require(test != .command([]) && contradiction == nil)
+        try fields.require(test != .command([]) && validationError == nil)
     }
 }
 
@@ -244,7 +244,7 @@ extension ServiceProbe {
     init(_ item: CBOR) throws(CBORError) {
         let fields = try CBORFields(item, of: "probe")
         guard fields.count == 1, let pair = fields.pairs.first, let port = pair.key.asPort else {
-            throw fields.refusal()
+            throw fields.invalidFieldError()
         }
         self.init(port: port, path: pair.value.asText)
         try fields.require(pair.value == .null || path?.hasPrefix("/") == true)

@@ -43,7 +43,8 @@ extension WorkloadSpec {
             return nil
         }
         if schedule.isSet { return 1 }
-        guard restart != .always, job.isDeclared || published.isEmpty && typed?.isServer(placement) == false
+        guard restart != .always,
+            job.isDeclared || published.isEmpty && decodedConfiguration?.isServer(placement) == false
         else { return nil }
         return CBOR.array([.unsigned(launchVersion), .bytes(saltLine), .unsigned(turn)]).shortHash
     }

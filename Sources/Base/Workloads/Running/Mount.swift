@@ -73,27 +73,27 @@ package struct Mount: Hashable, Sendable {
     package var path: String? { if case .path(let path) = source { path } else { nil } }
     package var isNamed: Bool { if case .named = source { true } else { false } }
     /// Whether the launcher must be told which volume backs this mount, because the config doesn't name one.
-    package var isRedirected: Bool { role == .data && !isNamed }
+    package var isBackedByImplicitVolume: Bool { role == .data && !isNamed }
     /// The writable bind mount that symbolic links in this mount's path must not lead out of. Nil for data mounts, which are
     /// confined to their volume.
-    package var confinement: String? {
+    package var confiningDirectory: String? {
         guard role != .data, !subpath.isEmpty, let path, path.hasSuffix(subpath) else { return nil }
         return String(path.dropLast(subpath.count))
     }
     /// Whether the mount pins its workload to one host.
-    package var isFixed: Bool { role == .local || role == .pinned }
+    package var pinsWorkloadToHost: Bool { role == .local || role == .pinned }
 
     /// Whether a deployment order must record the role explicitly. By default, a named volume is data, and a host path must exist.
-    package var isStated: Bool {
+    package var needsExplicitRole: Bool {
         switch role {
         case .data: !isNamed
         case .local, .pinned, .shared, .scratch: true
         case .project: files != nil
-        case .instance, .host, .carried: confinement != nil
+        case .instance, .host, .carried: confiningDirectory != nil
         }
     }
 
-    package var wording: String {
+    package var displayName: String {
         switch source {
         case .named(let name): "the volume \(name)"
         case .path(let path): path
@@ -150,8 +150,10 @@ extension [Mount] {
     package static let variableName = "MESH_MOUNTS"
 
     /// The environment entry for `mesh-launch`, as `NAME=value`; nil if the config already describes all mounts.
-    package var variable: String? {
-        let redirected: [Mount] = filter { $0.isRedirected || $0.files != nil || $0.confinement != nil }
+    package var environmentEntry: String? {
+        let redirected: [Mount] = filter {
+            $0.isBackedByImplicitVolume || $0.files != nil || $0.confiningDirectory != nil
+        }
         guard !redirected.isEmpty else { return nil }
         return "\(Self.variableName)=\(CBOR.array(redirected.map(\.item)).encoded().hex)"
     }
@@ -167,7 +169,7 @@ extension [Mount] {
 extension WorkloadConfiguration {
     /// The config's images, each with the program name that `Mount.program` uses for it.
     package var programImages: [(program: String, image: ImageSettings)] {
-        let first: WorkloadProgram? = leader
+        let first: WorkloadProgram? = primaryProgram
         let all: [(program: String, image: ImageSettings)] =
             [("", image)] + programs.map { ($0.name == first?.name ? "" : $0.name, $0.image) }
         return all.filter { !$0.image.name.isEmpty }
@@ -178,9 +180,9 @@ extension WorkloadSpec {
     /// The volumes whose history is tracked in a lineage record. Volumes that mesh generates from secrets and configs have none.
     package var dataVolumes: [String] {
         let generated: [String] = volumes.filter {
-            GeneratedVolume.isName(String($0.dropFirst(workload.namespace.count + 1)))
+            GeneratedVolume.isGeneratedName(String($0.dropFirst(workload.namespace.count + 1)))
         }
-        let written: [String] = generated.isEmpty ? [] : typed?.writtenVolumes ?? []
+        let written: [String] = generated.isEmpty ? [] : decodedConfiguration?.writableVolumes ?? []
         return Set(volumes.filter { !generated.contains($0) || written.contains($0) }).sorted()
     }
 
@@ -191,13 +193,13 @@ extension WorkloadSpec {
 
     /// Returns whether `path` must exist on a host for it to run the workload. It needn't if mesh supplies the directory, as for
     /// data, scratch and project mounts.
-    package func needs(path: String) -> Bool {
+    package func requiresExisting(path: String) -> Bool {
         !mounts.contains { $0.path == path && ($0.role == .data || $0.role == .scratch || $0.files != nil) }
     }
 
     /// Gives a spec that predates mount roles the roles of a later version, so that it finds data that has moved since.
     package mutating func inheritRoles(of later: WorkloadSpec) {
-        guard mounts.isEmpty, let images = typed?.programImages else { return }
+        guard mounts.isEmpty, let images = decodedConfiguration?.programImages else { return }
         mounts = later.mounts.filter { mount in
             guard let image = images.first(where: { $0.program == mount.program })?.image else {
                 return false
@@ -209,7 +211,8 @@ extension WorkloadSpec {
             default: return false
             }
         }
-        volumes += mounts.filter(\.isRedirected).map { title(ofVolume: $0.volume) }.filter {
+        volumes += mounts.filter(\.isBackedByImplicitVolume).map { qualifiedName(ofVolume: $0.volume) }.filter
+        {
             !volumes.contains($0)
         }
         if !mounts.isEmpty, later.placement.isExclusive { placement.isExclusive = true }

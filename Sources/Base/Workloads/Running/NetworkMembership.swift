@@ -22,7 +22,7 @@ package struct NetworkMembership: Hashable, Sendable {
     }
 
     /// Returns whether both memberships are in the same network. Two derived names that happen to be equal don't count.
-    package func meets(_ other: NetworkMembership) -> Bool {
+    package func sharesNetwork(_ other: NetworkMembership) -> Bool {
         network == other.network && (isNamed || other.isNamed)
     }
 

@@ -35,14 +35,14 @@ package struct ProgramChecks: Hashable, Sendable {
     package init(_ item: CBOR) throws(CBORError) {
         let fields = try CBORFields(array: item, of: "checks of a program", atLeast: 3)
         program = try fields.text(0)
-        health = try fields.unlessNull(1, as: HealthCheck.init)
-        readiness = try fields.unlessNull(2, as: HealthCheck.init)
+        health = try fields.optionalValue(1, as: HealthCheck.init)
+        readiness = try fields.optionalValue(2, as: HealthCheck.init)
     }
 }
 
 extension WorkloadConfiguration {
     /// Whether the workload has a health check, or any of its programs has a check.
-    package var isChecked: Bool {
+    package var hasChecks: Bool {
         health != nil || programs.contains { $0.health != nil || $0.readiness != nil }
     }
 }

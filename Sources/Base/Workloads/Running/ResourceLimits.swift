@@ -14,7 +14,7 @@ package struct ResourceLimits: Hashable, Sendable {
     package var isSet: Bool { self != ResourceLimits() }
 
     /// The config names of the resources that have a limit.
-    package var names: [String] {
+    package var limitedResourceNames: [String] {
         [("memory", memory), ("processors", processors), ("processes", processes)].filter { $0.1 > 0 }
             .map(\.0)
     }
@@ -28,22 +28,22 @@ package struct ResourceLimits: Hashable, Sendable {
     }
 
     /// Overrides these limits with those that `others` sets.
-    mutating func extend(by others: ResourceLimits) {
+    mutating func override(by others: ResourceLimits) {
         if others.memory > 0 { memory = others.memory }
         if others.processors > 0 { processors = others.processors }
         if others.processes > 0 { processes = others.processes }
     }
 
     /// The message for a program that was killed at its memory limit.
-    package var exceededMemory: String {
-        ResourceLimits.exceeded + " of \(ResourceLimits.size(memory)) of memory"
+    package var memoryLimitMessage: String {
+        ResourceLimits.exceeded + " of \(ResourceLimits.formattedSize(memory)) of memory"
     }
 
-    /// The prefix of the `exceededMemory` message. A launch prints the message last, and its runner recognizes it by this prefix.
+    /// The prefix of the `memoryLimitMessage` message. A launch prints the message last, and its runner recognizes it by this prefix.
     package static let exceeded = "exceeded its limit"
 
     /// Formats a size in the largest unit that represents it exactly, such as `64 MiB`.
-    package static func size(_ bytes: UInt64) -> String {
+    package static func formattedSize(_ bytes: UInt64) -> String {
         for (shift, name) in [(40, "TiB"), (30, "GiB"), (20, "MiB"), (10, "KiB")] as [(UInt64, String)]
         where bytes > 0 && bytes & (1 << shift - 1) == 0 {
             return "\(bytes >> shift) \(name)"
@@ -82,7 +82,7 @@ extension ConfigurationGrammar {
             throw ConfigurationError(
                 "the memory limit \"\(text)\" is too low",
                 fix:
-                    "use at least \(ResourceLimits.size(Limits.memoryLimitMinimum)), or 0 for no limit"
+                    "use at least \(ResourceLimits.formattedSize(Limits.memoryLimitMinimum)), or 0 for no limit"
             )
         }
         return UInt64(bytes)

@@ -8,13 +8,13 @@
 import Primitives
 
 package struct Schedule: Hashable, Sendable {
-    package enum Times: Hashable, Sendable {
-        case line(CronLine)
+    package enum Recurrence: Hashable, Sendable {
+        case line(CronExpression)
         case every(MonotonicTime.Duration)
     }
 
     /// How a scheduled start is handled while the previous run is still active.
-    package enum Overlap: String, Sendable, CaseIterable {
+    package enum OverlapPolicy: String, Sendable, CaseIterable {
         /// The start is skipped.
         case forbid
         /// Another run starts alongside the current one.
@@ -25,10 +25,10 @@ package struct Schedule: Hashable, Sendable {
 
     /// The schedule as it was written; empty if there is none, and the program runs continuously.
     package private(set) var text = ""
-    package private(set) var times: Times?
+    package private(set) var times: Recurrence?
     /// The time zone, such as `Europe/Berlin`; nil for the host's own.
     package var zone: String?
-    package var overlap = Overlap.forbid
+    package var overlap = OverlapPolicy.forbid
     /// How late a missed start may still be performed; nil for no limit.
     package var lateness: MonotonicTime.Duration?
 
@@ -67,7 +67,7 @@ extension Schedule {
     private static let change: Int64 = 3 * 3_600
 
     private static func next(
-        _ line: CronLine, after time: Int64, _ offset: (Int64) -> Int64
+        _ line: CronExpression, after time: Int64, _ offset: (Int64) -> Int64
     ) -> Int64? {
         let ahead = offset(time)
         let local = time + ahead
@@ -78,7 +78,7 @@ extension Schedule {
                 let place = date * day + minute * 60
                 if place - ahead < time - change { continue }
                 if let found, place - ahead > found + change { break }
-                for moment in moments(place, isHourly: line.isHourly, offset) where moment > time {
+                for moment in utcTimes(place, isHourly: line.isHourly, offset) where moment > time {
                     found = min(found ?? moment, moment)
                 }
             }
@@ -89,7 +89,7 @@ extension Schedule {
 
     /// Returns the UTC times at which local clocks show the time `place`. Unless `isHourly`, a repeated time counts once, and a
     /// skipped one maps to the clock change.
-    private static func moments(_ place: Int64, isHourly: Bool, _ offset: (Int64) -> Int64) -> [Int64] {
+    private static func utcTimes(_ place: Int64, isHourly: Bool, _ offset: (Int64) -> Int64) -> [Int64] {
         let before = offset(place - day)
         let after = offset(place + day)
         guard before != after else { return [place - before] }
@@ -116,17 +116,17 @@ extension Schedule {
         // Replace the no-break spaces and dashes that word processors insert.
         let text = String(given.map { $0 == "\u{A0}" ? " " : $0 == "–" ? "-" : $0 })
         let parts = text.split(separator: "=", maxSplits: 1).map(String.init)
-        guard parts.count == 2 else { return try take(text) }
+        guard parts.count == 2 else { return try parseRecurrence(text) }
         switch parts[0].lowercased().filter({ $0 != "-" && $0 != "_" }) {
-        case "at", "cron", "schedule": try take(parts[1])
+        case "at", "cron", "schedule": try parseRecurrence(parts[1])
         // Accept a time zone in front of the expression, as some cron implementations do.
         case "crontz", "tz":
             let words = parts[1].split(separator: " ", maxSplits: 1).map(String.init)
             zone = try ConfigurationGrammar.timeZone(words[0])
-            if words.count == 2 { try take(words[1]) }
+            if words.count == 2 { try parseRecurrence(words[1]) }
         case "zone", "timezone": zone = try ConfigurationGrammar.timeZone(parts[1])
         case "overlap" where key == "schedule":
-            guard let overlap = Overlap(rawValue: parts[1].lowercased()) else {
+            guard let overlap = OverlapPolicy(rawValue: parts[1].lowercased()) else {
                 throw ConfigurationError(
                     "unknown overlap value \(parts[1])", fix: "use forbid, allow or replace")
             }
@@ -141,7 +141,7 @@ extension Schedule {
         }
     }
 
-    private mutating func take(_ text: String) throws(ConfigurationError) {
+    private mutating func parseRecurrence(_ text: String) throws(ConfigurationError) {
         if ["none", ""].contains(text.lowercased()) {
             self.text = ""
             times = nil
@@ -157,7 +157,7 @@ extension Schedule {
             }
             times = .every(duration)
         } else {
-            times = .line(try CronLine(parsing: text))
+            times = .line(try CronExpression(parsing: text))
         }
         self.text = text
     }
@@ -202,10 +202,10 @@ extension Schedule {
     package init(_ item: CBOR) throws(CBORError) {
         let fields = try CBORFields(array: item, of: "schedule", atLeast: 4)
         do {
-            try take(fields.text(0))
+            try parseRecurrence(fields.text(0))
             zone = try fields[1]?.asText.map(ConfigurationGrammar.timeZone)
-        } catch { throw fields.refusal() }
-        overlap = try fields.choice(2)
+        } catch { throw fields.invalidFieldError() }
+        overlap = try fields.enumCase(2)
         if fields[3]?.asUnsigned != nil {
             lateness = try fields.duration(3, maximum: Limits.healthDurationMaximum)
         }

@@ -7,12 +7,12 @@ extension Site {
     private static let nobody = try! IPNetwork(parsing: "0.0.0.0/32")
 
     /// Whether the site restricts access, by client network, password or login.
-    package var isGuarded: Bool { !from.isEmpty || !passwords.isEmpty || !login.isEmpty }
+    package var hasAccessControl: Bool { !from.isEmpty || !passwords.isEmpty || !login.isEmpty }
 
-    package var isClosed: Bool { from == [Site.nobody] }
+    package var deniesAllClients: Bool { from == [Site.nobody] }
 
     /// A site with the same names and path that rejects all clients.
-    package var closed: Site {
+    package var denyingAllClients: Site {
         var site = Site()
         site.names = names
         site.path = path

@@ -48,7 +48,7 @@ extension Site {
             plainNames = []
         }
         if let place = places.first, !place.isEmpty { path = place }
-        if let error = contradiction { throw error }
+        if let error = validationError { throw error }
     }
 
     /// Adds one of the site's names, and returns the path that follows the name in `text`.
@@ -92,7 +92,8 @@ extension Site {
 
     private static func path(_ text: String) throws(ConfigurationError) -> String {
         let parts = text.split(separator: "/")
-        guard text.isEmpty || text.hasPrefix("/") && isPlain(text, "/-._~@:+,="), !parts.contains(".."),
+        guard text.isEmpty || text.hasPrefix("/") && hasOnlyAllowedCharacters(text, "/-._~@:+,="),
+            !parts.contains(".."),
             !parts.contains(".")
         else {
             throw ConfigurationError(
@@ -102,7 +103,7 @@ extension Site {
         return parts.map { "/" + $0 }.joined()
     }
 
-    private static func isPlain(_ text: some StringProtocol, _ others: String) -> Bool {
+    private static func hasOnlyAllowedCharacters(_ text: some StringProtocol, _ others: String) -> Bool {
         (1...2_048).contains(text.utf8.count)
             && text.utf8.allSatisfy { NetworkLiteral.isAlphanumeric($0) || others.utf8.contains($0) }
     }
@@ -112,19 +113,21 @@ extension Site {
             guard isRight else { throw ConfigurationError("a site's \(key) can't be \"\(text)\"", fix: fix) }
             return text
         }
-        let isMail = Site.isPlain(text, "@.-_+'") && text.split(separator: "@").count == 2
+        let isMail = Site.hasOnlyAllowedCharacters(text, "@.-_+'") && text.split(separator: "@").count == 2
         switch key {
         case "path": path = try Site.path(text)
-        case "exact": isExact = try ConfigurationGrammar.flag(text, of: key)
-        case "strip": strips = try ConfigurationGrammar.flag(text, of: key)
-        case "keep-alive": keepsAlive = try ConfigurationGrammar.flag(text, of: key)
+        case "exact": isExact = try ConfigurationGrammar.boolean(text, of: key)
+        case "strip": strips = try ConfigurationGrammar.boolean(text, of: key)
+        case "keep-alive": keepsAlive = try ConfigurationGrammar.boolean(text, of: key)
         case "port": port = try ConfigurationGrammar.port(text)
         case "http": httpPort = try ConfigurationGrammar.port(text)
         case "https": httpsPort = try ConfigurationGrammar.port(text)
         case "from": from.append(try IPNetwork(parsing: text))
         case "password":
             let parts = text.split(separator: ":", maxSplits: 1)
-            guard parts.count == 2, Site.isPlain(parts[0], "@.-_+"), parts[1].utf8.count <= 72 else {
+            guard parts.count == 2, Site.hasOnlyAllowedCharacters(parts[0], "@.-_+"),
+                parts[1].utf8.count <= 72
+            else {
                 throw ConfigurationError(
                     "a site's password isn't USER:PASSWORD",
                     fix: "write ann:secret, with at most 72 bytes after the colon")
@@ -139,25 +142,26 @@ extension Site {
         case "authority":
             authority = try checked(
                 ["own", "none"].contains(text)
-                    || text.hasPrefix("https://") && Site.isPlain(text, "/-._~:[]%"),
+                    || text.hasPrefix("https://") && Site.hasOnlyAllowedCharacters(text, "/-._~:[]%"),
                 "write own, none, or the https:// address of an ACME directory")
         case "dns":
             // Reject the providers `exec` and `manual`, which would run a program on the host or wait for a terminal.
             dns = try checked(
-                Site.isPlain(text, "-") && !["exec", "manual"].contains(text),
+                Site.hasOnlyAllowedCharacters(text, "-") && !["exec", "manual"].contains(text),
                 "use a provider that lego dnshelp lists, other than exec and manual")
         case "resolver":
-            resolver = try checked(Site.isPlain(text, "-.:[]"), "write ADDRESS:PORT of a name server")
+            resolver = try checked(
+                Site.hasOnlyAllowedCharacters(text, "-.:[]"), "write ADDRESS:PORT of a name server")
         case "certificate", "key", "trust":
             files[key] = try checked(!text.isEmpty && !text.contains("\n"), "write the path of a PEM file")
-        default: variables[try Site.variable(key)] = text
+        default: variables[try Site.validatedVariableName(key)] = text
         }
     }
 
     /// Validates the name of an environment variable for lego. lego runs outside the mesh, so a variable must not point it to the
     /// host's files or programs.
-    private static func variable(_ key: String) throws(ConfigurationError) -> String {
-        guard isPlain(key, "_"), key == key.uppercased(), key.contains("_") else {
+    private static func validatedVariableName(_ key: String) throws(ConfigurationError) -> String {
+        guard hasOnlyAllowedCharacters(key, "_"), key == key.uppercased(), key.contains("_") else {
             throw ConfigurationError("a site has no key \(key)", fix: "use \(keys.joined(separator: ", "))")
         }
         let isLocal =
@@ -171,7 +175,7 @@ extension Site {
         return key
     }
 
-    private var contradiction: ConfigurationError? {
+    private var validationError: ConfigurationError? {
         let isPlainHTTP = authority == "none"
         if names.isEmpty {
             return ConfigurationError("a site has no name", fix: "write {name: app.example.com}")

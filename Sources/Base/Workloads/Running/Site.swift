@@ -5,7 +5,7 @@ import Primitives
 
 package struct Site: Hashable, Sendable {
     /// The source of a site's TLS certificates.
-    package enum Issuer: Hashable, Sendable {
+    package enum CertificateSource: Hashable, Sendable {
         /// No certificate: the site uses plain HTTP.
         case none
         /// Certificate files that the user provides.
@@ -18,7 +18,7 @@ package struct Site: Hashable, Sendable {
 
     /// The site's host names, in lower case. `*.example.com` matches one label, and `*` matches every name over plain HTTP.
     package var names: [String] = []
-    /// The names written with `http://`, if other names aren't. `byScheme` moves them to a separate site before a deployment
+    /// The names written with `http://`, if other names aren't. `splitByScheme` moves them to a separate site before a deployment
     /// order is created.
     package var plainNames: Set<String> = []
     /// The path prefix, without a trailing slash; empty for the whole site.
@@ -63,7 +63,7 @@ package struct Site: Hashable, Sendable {
         "internal", "local", "localhost", "lan", "home", "arpa", "test", "example",
     ]
 
-    package func issuer(of name: String) -> Issuer {
+    package func issuer(of name: String) -> CertificateSource {
         if plainNames.contains(name) { return .none }
         if files["certificate"] != nil { return .files }
         switch authority {
@@ -78,7 +78,7 @@ package struct Site: Hashable, Sendable {
     }
 
     /// This site split into one site for its HTTPS names, and one with the same access control for its plain HTTP names.
-    package var byScheme: [Site] {
+    package var splitByScheme: [Site] {
         guard !plainNames.isEmpty else { return [self] }
         var secure: Site = self
         secure.plainNames = []

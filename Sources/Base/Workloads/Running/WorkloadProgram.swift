@@ -5,7 +5,7 @@ import Primitives
 
 package struct WorkloadProgram: Hashable, Sendable {
     /// A dependency on another program of the workload, which must first have started, or have exited with code 0.
-    package struct Need: Hashable, Sendable {
+    package struct ProgramDependency: Hashable, Sendable {
         package var name: String
         package var isCompleted: Bool
 
@@ -22,12 +22,12 @@ package struct WorkloadProgram: Hashable, Sendable {
     package var environment: [String] = []
     /// The working directory, relative to the workload's; nil to use the workload's.
     package var directory: String?
-    package var restart = WorkloadSpec.Restart.always
+    package var restart = WorkloadSpec.RestartPolicy.always
     /// The program's own image settings. Without an image name, it uses the workload's files.
     @Boxed package var image = ImageSettings()
     /// The user in the program's own image that it runs as.
     package var user = WorkloadConfiguration.User.automatic
-    package var needs: [Need] = []
+    package var needs: [ProgramDependency] = []
     /// Whether the program only supports the others, and stops when they exit.
     package var isHelper = false
     /// The program's health check. If it fails, only this program is restarted.
@@ -45,7 +45,7 @@ package struct WorkloadProgram: Hashable, Sendable {
 
 extension WorkloadConfiguration {
     /// Returns the configuration with `program` as its only program, and that program's image as the workload's.
-    package func alone(_ program: WorkloadProgram) -> WorkloadConfiguration {
+    package func withOnlyProgram(_ program: WorkloadProgram) -> WorkloadConfiguration {
         var own = self
         own.image = program.image
         own.image.environment = image.environment + program.environment
@@ -59,7 +59,7 @@ extension WorkloadConfiguration {
     }
 
     /// The first program, whose image provides the workload's files, if every program has an image and the workload itself has none.
-    package var leader: WorkloadProgram? {
+    package var primaryProgram: WorkloadProgram? {
         image.name.isEmpty && programs.allSatisfy(\.hasImage) ? programs.first : nil
     }
 
@@ -91,16 +91,16 @@ extension WorkloadProgram {
         try self.init(name: fields.text(0), command: fields.texts(1))
         environment = try fields.texts(2)
         directory = fields[3]?.asText
-        restart = try fields.choice(4)
+        restart = try fields.enumCase(4)
         if fields.has(8) {
             image = try ImageSettings(fields.item(5))
             user = WorkloadConfiguration.User(spelling: try fields.text(6))
-            needs = try fields.texts(7, as: Need.init(parsing:))
+            needs = try fields.texts(7, as: ProgramDependency.init(parsing:))
             isHelper = try fields.bool(8)
         }
         if fields.has(10) {
-            health = try fields.unlessNull(9, as: HealthCheck.init)
-            readiness = try fields.unlessNull(10, as: HealthCheck.init)
+            health = try fields.optionalValue(9, as: HealthCheck.init)
+            readiness = try fields.optionalValue(10, as: HealthCheck.init)
         }
         try fields.require(!command.isEmpty || hasImage)
     }
@@ -108,7 +108,7 @@ extension WorkloadProgram {
 
 // MARK: - Parsing and printing
 
-extension WorkloadProgram.Need {
+extension WorkloadProgram.ProgramDependency {
     /// Parses `proxy` or `migrate:completed`.
     package init(parsing text: String) throws(ConfigurationError) {
         let parts = text.split(separator: ":", omittingEmptySubsequences: false).map(String.init)

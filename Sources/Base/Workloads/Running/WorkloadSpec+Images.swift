@@ -15,7 +15,7 @@ extension WorkloadSpec {
             return ImageDigests()
         }
         set {
-            environment = ownEnvironment
+            environment = environmentWithoutDigests
             if !newValue.isEmpty { environment.append("\(WorkloadSpec.appliedName)=\(newValue.text)") }
         }
     }
@@ -34,27 +34,29 @@ extension WorkloadSpec {
     }
 
     /// The environment without the variables that hold the images' digests.
-    package var ownEnvironment: [String] {
+    package var environmentWithoutDigests: [String] {
         environment.filter {
             !$0.hasPrefix(WorkloadSpec.appliedName + "=") && !$0.hasPrefix(MeshPaths.orderedImageName + "=")
         }
     }
 
     /// Pins the images' digests, so that each host runs exactly these images rather than others with the same names.
-    package mutating func orderImages() {
+    package mutating func pinImageDigests() {
         let images = images
-        if !images.isEmpty { environment = ownEnvironment + ["\(MeshPaths.orderedImageName)=\(images.text)"] }
+        if !images.isEmpty {
+            environment = environmentWithoutDigests + ["\(MeshPaths.orderedImageName)=\(images.text)"]
+        }
     }
 
     /// The names of the config's images; empty for specs that have only the config's text, without its compiled form.
     package var imageNames: [ImageName] {
-        (typed?.images ?? []).compactMap { try? ImageName(parsing: $0.name) }
+        (decodedConfiguration?.images ?? []).compactMap { try? ImageName(parsing: $0.name) }
     }
 }
 
 extension WorkloadConfiguration {
     /// Whether the launch's working directory matters. For programs in images, it matters only for relative bind mounts.
-    package var dependsOnDirectory: Bool {
+    package var dependsOnWorkingDirectory: Bool {
         images.isEmpty || programs.contains { !$0.hasImage }
             || images.flatMap(\.volumes).contains { volume in
                 if case .path(let path) = volume.source { !path.hasPrefix("/") } else { false }

@@ -35,7 +35,7 @@ extension WorkloadSpec {
         )
         open.placement.claims = placement.claims
         open.placement.data.backup = nil
-        open.placement.data.exceptions = DataSettings.Exceptions()
+        open.placement.data.exceptions = DataSettings.ExcludedMounts()
         // Include the backup destination, because the host that stores the backups may not be allowed to run the workload.
         if let backup = placement.data.backup, backup.host != nil {
             var kept = BackupSettings()

@@ -41,10 +41,12 @@ extension WorkloadSpec {
     package var launchVersion: UInt64 { statedLaunchVersion ?? version(turn: 0) }
 
     /// The decoded configuration; nil for specs that an earlier release stored for a single host, which have only the config's text.
-    package var typed: WorkloadConfiguration? { try? WorkloadConfiguration(canonical: compiled) }
+    package var decodedConfiguration: WorkloadConfiguration? {
+        try? WorkloadConfiguration(canonical: compiled)
+    }
 
     /// The decoded configuration without `accepts` and `calls`, which may list a whole network and so take most of the decoding time.
-    package var typedWithoutPeers: WorkloadConfiguration? {
+    package var configurationWithoutPeers: WorkloadConfiguration? {
         try? WorkloadConfiguration(canonical: compiled, withPeers: false)
     }
 }

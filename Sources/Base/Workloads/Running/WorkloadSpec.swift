@@ -5,7 +5,7 @@ import Primitives
 
 package struct WorkloadSpec: Hashable, Sendable {
     /// The policy for restarting the program after it exits.
-    package enum Restart: String, Sendable {
+    package enum RestartPolicy: String, Sendable {
         case always
         /// Restart unless the program exited with code 0, or was terminated by a signal that asks it to stop.
         case onFailure = "on-failure"
@@ -24,17 +24,17 @@ package struct WorkloadSpec: Hashable, Sendable {
     /// Variables inherited from the environment in which the spec was applied, such as `PATH` and the locale. Changing only these
     /// causes no restart.
     package var inheritedEnvironment: [String] = []
-    package var restart = Restart.always
+    package var restart = RestartPolicy.always
     /// How long the program may take to exit after it is asked to stop.
     package var stopTimeout = Limits.endingDuration
-    @Boxed package var preparation = Preparation()
+    @Boxed package var preparation = PreLaunchSetup()
     /// Whether the program's output is logged even though its config doesn't request a log.
     package var keepsLog = false
     @Boxed package var health: HealthCheck?
     /// The networks of a compose service. Only `mesh apply` reads them, and they aren't part of the spec's version.
     package var networks: [NetworkMembership] = []
     /// The conditions on other workloads that must hold before this one starts.
-    package var needs: [Need] = []
+    package var needs: [StartDependency] = []
     /// The schedule on which the workload is started. Without one, it runs continuously.
     @Boxed package var schedule = Schedule()
     /// The condition under which callers can reach the workload.
@@ -46,7 +46,7 @@ package struct WorkloadSpec: Hashable, Sendable {
     /// The volumes that tie the workload to its home host, as `NAMESPACE/NAME`: named volumes, and those that back other mounts
     /// with data.
     package var volumes: [String] = []
-    /// The mounts whose roles can't be derived from the config (`Mount.isStated`). They aren't part of the spec's version.
+    /// The mounts whose roles can't be derived from the config (`Mount.needsExplicitRole`). They aren't part of the spec's version.
     package var mounts: [Mount] = []
     /// The host programs that the workload runs, as its config names them.
     package var programs: [String] = []
@@ -56,12 +56,12 @@ package struct WorkloadSpec: Hashable, Sendable {
     package var hasHTTPPorts: Bool = false
     /// `hasHTTPPorts` is encoded as this impossible path, so that hosts of earlier releases decline the workload and say why.
     package static let httpPortsPath: String = "/dev/null/support for http ports (needs mesh upgrade)"
-    /// See `WorkloadConfiguration.needsWideSyntax`. Like `hasHTTPPorts`, it is encoded as an impossible required path.
+    /// See `WorkloadConfiguration.needsExtendedHTTPSyntax`. Like `hasHTTPPorts`, it is encoded as an impossible required path.
     package var needsWideSyntax: Bool = false
     package static let wideSyntaxPath: String =
         "/dev/null/support for balance, wildcard segments and extension methods (needs mesh upgrade)"
     /// The small files, such as secrets, that are embedded in the spec and mounted as volumes.
-    package var files: [CarriedFile] = []
+    package var files: [EmbeddedFile] = []
     /// The config in its canonical form, which saves the running host from starting a process to compile it; empty if that host
     /// must compile it.
     package var compiled: [UInt8] = []
@@ -96,7 +96,7 @@ package struct WorkloadSpec: Hashable, Sendable {
     /// The user's files from which `files` were read. They aren't part of the spec's version.
     package var fileOrigins: [FileOrigin] = []
 
-    package var isProcessOne: Bool { hasInit == false }
+    package var runsAsProcessOne: Bool { hasInit == false }
 
     package init(workload: WorkloadName, configuration: [UInt8], source: String, directory: String) {
         self.workload = workload
@@ -161,7 +161,7 @@ extension WorkloadSpec {
         fields.known[Key.inheritedEnvironment] = .texts(inheritedEnvironment)
         fields.known[Key.restart] = .text(restart.rawValue)
         fields.known[Key.stopTimeout] = .unsigned(stopTimeout.milliseconds)
-        if preparation != Preparation() { fields.known[Key.preparation] = preparation.item }
+        if preparation != PreLaunchSetup() { fields.known[Key.preparation] = preparation.item }
         if keepsLog { fields.known[Key.keepsLog] = .bool(true) }
         if hasPrivateAddresses { fields.known[Key.hasPrivateAddresses] = .bool(true) }
         fields.known[Key.health] = health.map(\.item)
@@ -189,7 +189,9 @@ extension WorkloadSpec {
         if !compiled.isEmpty { fields.known[Key.compiled] = .bytes(compiled) }
         if !programs.isEmpty { fields.known[Key.programs] = .texts(programs) }
         fields.known[Key.launchVersion] = statedLaunchVersion.map { .unsigned($0) }
-        if !published.isEmpty { fields.known[Key.published] = .array(published.map(\.onAnyHost.item)) }
+        if !published.isEmpty {
+            fields.known[Key.published] = .array(published.map(\.withoutOwnHostOption.item))
+        }
         let ownHostPorts: [CBOR] = published.indices.filter { published[$0].isOnOwnHost }.map {
             .unsigned(UInt64($0))
         }
@@ -201,7 +203,7 @@ extension WorkloadSpec {
         return fields.encoded()
     }
 
-    package init(canonical bytes: [UInt8]) throws(VersionedFields.Refusal) {
+    package init(canonical bytes: [UInt8]) throws(VersionedFields.DecodingFailure) {
         let fields = try VersionedFields(
             canonical: bytes, of: "wish", keys: Key.namespace...Key.keepsLog,
             later: [
@@ -224,14 +226,14 @@ extension WorkloadSpec {
                 directory: try fields.text(Key.directory, "folder"))
             environment = try fields.texts(Key.environment, "environment")
             inheritedEnvironment = try fields.texts(Key.inheritedEnvironment, "surroundings")
-            restart = try fields.choice(Key.restart, "restart")
+            restart = try fields.enumCase(Key.restart, "restart")
             let timeout = try fields.integer(Key.stopTimeout, "patience", as: UInt32.self)
             self.stopTimeout = .milliseconds(UInt64(timeout))
-            if let item = fields[Key.preparation] { preparation = try Preparation(item) }
+            if let item = fields[Key.preparation] { preparation = try PreLaunchSetup(item) }
             keepsLog = fields.isTrue(Key.keepsLog)
             hasPrivateAddresses = fields.isTrue(Key.hasPrivateAddresses)
             if let item = fields[Key.health] { health = try HealthCheck(item) }
-            needs = try fields.optionalArray(Key.needs, "needs").map(Need.init)
+            needs = try fields.optionalArray(Key.needs, "needs").map(StartDependency.init)
             networks = try fields.optionalArray(Key.networks, "networks").map(NetworkMembership.init)
             if let item = fields[Key.placement] { placement = try PlacementSettings(item) }
             if let item = fields[Key.schedule] { schedule = try Schedule(item) }
@@ -241,14 +243,14 @@ extension WorkloadSpec {
             mounts = try fields.optionalArray(Key.mounts, "mounts").map(Mount.init)
             if let item = fields[Key.job] { job = try JobSettings(item) }
             if let item = fields[Key.appliedSource] { appliedSource = try AppliedSource(item) }
-            imageOrigins = fields.understoodMembers(Key.imageOrigins) { try? ImageOrigin($0) }
+            imageOrigins = fields.parsableMembers(Key.imageOrigins) { try? ImageOrigin($0) }
             if fields.has(Key.hasInit) { hasInit = fields.isTrue(Key.hasInit) }
             if fields.has(Key.labels) { labels = try fields.texts(Key.labels, "labels") }
             if fields.has(Key.paths) { paths = try fields.texts(Key.paths, "paths") }
             hasHTTPPorts = paths.contains(Self.httpPortsPath)
             needsWideSyntax = paths.contains(Self.wideSyntaxPath)
             paths.removeAll { $0 == Self.httpPortsPath || $0 == Self.wideSyntaxPath }
-            files = try fields.optionalArray(Key.files, "files").map(CarriedFile.init)
+            files = try fields.optionalArray(Key.files, "files").map(EmbeddedFile.init)
             published = try fields.optionalArray(Key.published, "published").map(Publication.init)
             for index in try fields.optionalArray(Key.ownHostPorts, "published").compactMap(\.asUnsigned)
             where index < published.count {

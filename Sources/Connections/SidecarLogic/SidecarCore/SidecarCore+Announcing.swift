@@ -20,7 +20,7 @@ extension SidecarCore {
             initializeAddresses(in: credential.bundle.id)
             openCallees()
             if configuration.hasState {
-                effects.append(.listen(ranges.own.state.address, MeshRange.statePort))
+                effects.append(.listen(ranges.own.stateEndpoint.address, MeshRange.statePort))
             }
             if wantsIPv6 { openIPv6() }
             allowLiterals()

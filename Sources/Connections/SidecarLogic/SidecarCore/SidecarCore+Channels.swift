@@ -100,7 +100,7 @@ extension SidecarCore {
         else {
             return false
         }
-        let rules = configuration.publishes.filter { $0.covers(workload, own: configuration.workload) }
+        let rules = configuration.publishes.filter { $0.applies(workload, own: configuration.workload) }
         return !rules.isEmpty && provider.announcement.mayHear(rules, key: key)
     }
 
@@ -242,8 +242,8 @@ extension SidecarCore {
         let address = addresses?.address(of: publisher).map { IPAddress(v4: $0) }
         return Flow(
             direction: direction, workload: workload, port: .channels,
-            source: Endpoint(address ?? ranges.own.state.address, 0),
-            destination: ranges.own.state, phase: .opening, link: link, permit: permit,
+            source: Endpoint(address ?? ranges.own.stateEndpoint.address, 0),
+            destination: ranges.own.stateEndpoint, phase: .opening, link: link, permit: permit,
             since: now.monotonic)
     }
 

@@ -8,7 +8,7 @@ import Workloads
 extension SidecarCore {
     /// Applies a new configuration. The caller has already checked that none of the changed keys requires a restart.
     mutating func adopt(_ configuration: WorkloadConfiguration) {
-        let announcedBefore = (self.configuration.serves, self.configuration.servesWhatListens)
+        let announcedBefore = (self.configuration.serves, self.configuration.servesDetectedPorts)
         let wasServer = self.configuration.isServer
         let wasUnrecordable = isUnrecordable
         authorizer.adopt(configuration)
@@ -21,7 +21,7 @@ extension SidecarCore {
         downPorts.formIntersection(serves)
         startingPorts = startingPorts.filter { serves.contains($0.key) }
         sendAllVerdicts()
-        if announcedBefore != (configuration.serves, configuration.servesWhatListens) { register() }
+        if announcedBefore != (configuration.serves, configuration.servesDetectedPorts) { register() }
         if !wasServer, lacksTopic { renewalDue() }
         updateChannels()
         requestPortScan()

@@ -24,7 +24,7 @@ extension SidecarCore {
         case .ptr, .other:
             guard egress.hasRecords(host) else { return effects.append(.answer(query, .nameError)) }
             effects.append(
-                .answer(query, question.isOfRecords ? .relay(host, type: question.type) : .noData))
+                .answer(query, question.isOrdinaryRecordType ? .relay(host, type: question.type) : .noData))
         }
     }
 
@@ -38,7 +38,9 @@ extension SidecarCore {
         let scopes: Set<AddressScope> = egress.reverseScopes(of: address, at: now.monotonic)
         guard !scopes.isEmpty else { return .nameError }
         // Address queries aren't relayed, because relayed records aren't filtered and could point into the mesh.
-        guard question.kind != .a, question.kind != .aaaa, question.isOfRecords else { return .noData }
+        guard question.kind != .a, question.kind != .aaaa, question.isOrdinaryRecordType else {
+            return .noData
+        }
         return .reverse(address, name: question.name, type: question.type, scopes: scopes)
     }
 

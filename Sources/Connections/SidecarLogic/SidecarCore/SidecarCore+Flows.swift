@@ -144,7 +144,7 @@ extension SidecarCore {
         awaitAcceptance(of: id, open.port)
         if let client { return effects.append(.deliverClient(id, client, open.port, permit)) }
         let local = Endpoint(
-            IPAddress(v4: VirtualAddresses.localHalf(of: address)), open.sourcePort)
+            IPAddress(v4: VirtualAddresses.loopbackSourceAddress(of: address)), open.sourcePort)
         effects.append(.deliver(id, source: source, localSource: local, open.port, permit))
     }
 
@@ -323,8 +323,8 @@ extension SidecarCore {
         }
     }
 
-    private func way(of flow: Flow) -> WayIn {
-        WayIn(of: configuration, to: flow.workload, by: flow.publication)
+    private func way(of flow: Flow) -> IngressRoute {
+        IngressRoute(of: configuration, to: flow.workload, by: flow.publication)
     }
 
     private func refusalToForward(_ flow: Flow, on link: LinkID) -> Decision? {

@@ -14,7 +14,8 @@ extension SidecarCore {
     mutating func assignInstanceAddress(in domain: TrustDomainID) {
         guard let tag = statement?.tag else { return }
         let name: WorkloadName = configuration.workload
-        ownInstanceAddress = VirtualAddresses.preferred(name, instance: tag, domain: domain, in: ranges.own)
+        ownInstanceAddress = VirtualAddresses.preferredAddress(
+            name, instance: tag, domain: domain, in: ranges.own)
         _ = addresses?.assign(name, instance: tag)
         // Unreserve the workload's shared address, so that it can refer to the other instances of this workload.
         addresses?.own = nil
@@ -33,7 +34,7 @@ extension SidecarCore {
     }
 
     /// Stores the peer's description of its instance, which it sends once per session, before any flows and verdicts.
-    mutating func receive(_ statement: InstanceStatement, on id: LinkID) {
+    mutating func receive(_ statement: InstanceAddressInfo, on id: LinkID) {
         guard let name = links[id]?.peer?.workload, links[id]?.route.statement == nil else { return }
         links[id]?.route.statement = statement
         address(of: statement.tag, of: name)
@@ -74,7 +75,7 @@ extension SidecarCore {
         let namespace: String = configuration.workload.namespace
         if asked.hasPrefix(MeshNames.listPrefix) {
             let rest: String = fullName(String(asked.dropFirst(MeshNames.listPrefix.count)), query)
-            guard case .workload(let name) = MeshNames.read(rest, namespace: namespace), isKnown(name) else {
+            guard case .workload(let name) = MeshNames.parse(rest, namespace: namespace), isKnown(name) else {
                 return nil
             }
             return (name, .list)
@@ -116,8 +117,8 @@ extension SidecarCore {
             // Return the address form in which the caller appeared, because programs usually follow a reverse lookup with a
             // forward lookup and compare the addresses.
             let isLocal: Bool =
-                callees[name] == nil && callers[name].map(VirtualAddresses.isLocalHalf) == true
-            return isLocal ? VirtualAddresses.localHalf(of: address) : address
+                callees[name] == nil && callers[name].map(VirtualAddresses.isLoopbackSourceAddress) == true
+            return isLocal ? VirtualAddresses.loopbackSourceAddress(of: address) : address
         }
         guard label == "1", let callee = callees[name],
             max(callee.providers.count, callee.sessions.count) > 0,
@@ -135,7 +136,7 @@ extension SidecarCore {
             // Start discovering all remaining callees, because the unknown address may belong to an instance of a workload that
             // hasn't been looked up yet.
             let unasked: [WorkloadName] = callees.filter { !$0.value.isWanted }.keys.sorted()
-            guard addresses?.isOfWorkloads(address) == true, !unasked.isEmpty else { return false }
+            guard addresses?.isAssignable(address) == true, !unasked.isEmpty else { return false }
             for name in unasked { want(name) }
         } else if !isConnectingToInstance(at: address) {
             return false

@@ -17,10 +17,10 @@ extension SidecarCore {
         var question = question
         question.name = fullName(question.name, query)
         if configuration.hasState, question.name == MeshNames.state {
-            let address = NameAnswer.address(ranges.own.state.address)
+            let address = NameAnswer.address(ranges.own.stateEndpoint.address)
             return effects.append(.answer(query, question.kind == .a ? address : .noData))
         }
-        switch MeshNames.read(question.name, namespace: namespace) {
+        switch MeshNames.parse(question.name, namespace: namespace) {
         case .workload(let name): handleNameQuery(query, question, about: name, .workload(spoken))
         case .version(let name, let version): handleNameQuery(query, question, about: name, .version(version))
         case .instance(let name, let label):
@@ -31,7 +31,7 @@ extension SidecarCore {
             effects.append(.answer(query, reverseAnswer(question, about: address)))
         case .reverse(let address):
             guard question.kind == .ptr else { return effects.append(.answer(query, .noData)) }
-            if configuration.hasState, address == ranges.own.state.address {
+            if configuration.hasState, address == ranges.own.stateEndpoint.address {
                 return effects.append(.answer(query, .pointer(MeshNames.state)))
             }
             effects.append(.answer(query, pointer(to: address)))
@@ -52,10 +52,11 @@ extension SidecarCore {
         // compare the addresses.
         if callers[workload] != nil, let own = tag == nil ? asked : addresses?.address(of: workload) {
             callers[workload] =
-                tag != nil && VirtualAddresses.isLocalHalf(asked) ? VirtualAddresses.localHalf(of: own) : own
+                tag != nil && VirtualAddresses.isLoopbackSourceAddress(asked)
+                ? VirtualAddresses.loopbackSourceAddress(of: own) : own
         }
         return .pointer(
-            MeshNames.spell(
+            MeshNames.dnsName(
                 workload, version: addresses?.version(at: asked), instance: tag?.label,
                 namespace: configuration.workload.namespace))
     }
@@ -65,14 +66,14 @@ extension SidecarCore {
     func fullName(_ name: String, _ query: QueryID) -> String {
         switch target(of: name, query) {
         case .workload(let workload):
-            return MeshNames.spell(workload, namespace: configuration.workload.namespace)
+            return MeshNames.dnsName(workload, namespace: configuration.workload.namespace)
         case .host(let host): return host
         case .address, .service, nil: break
         }
         guard !name.contains("."), !egress.isListed(name) else { return name }
         let full = name + ".mesh"
         if configuration.hasState, full == MeshNames.state { return full }
-        if case .workload(let workload) = MeshNames.read(full, namespace: configuration.workload.namespace),
+        if case .workload(let workload) = MeshNames.parse(full, namespace: configuration.workload.namespace),
             isKnown(workload)
         {
             return full
@@ -81,7 +82,7 @@ extension SidecarCore {
     }
 
     /// Looks up a name in `names`. Rotates among multiple targets, preferring workloads with open ports.
-    private func target(of name: String, _ query: QueryID) -> KnownName.Target? {
+    private func target(of name: String, _ query: QueryID) -> NameAlias.Target? {
         let known = configuration.names.filter { $0.name == name }.map(\.target)
         guard known.count > 1 else { return known.first }
         let open = known.filter { target in
@@ -235,7 +236,7 @@ extension SidecarCore {
     ) {
         guard open != wanted else { return }
         var all: [IPAddress] = [IPAddress(v4: address)]
-        if let alias = ranges.alias { all.append(IPAddress(v4: alias.twin(of: address))) }
+        if let alias = ranges.alias { all.append(IPAddress(v4: alias.counterpart(of: address))) }
         if let twin = ipv6Twin(of: all[0]) { all.append(twin) }
         for address in all {
             for port in open.subtracting(wanted).sorted() { effects.append(.unlisten(address, port)) }

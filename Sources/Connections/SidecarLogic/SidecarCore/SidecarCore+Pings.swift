@@ -9,13 +9,14 @@ import Workloads
 extension SidecarCore {
     /// Whether an echo request to this address may pass.
     package func passesPing(to address: IPAddress) -> Bool {
-        guard let number = addresses?.v4(of: address), ranges.own.isDialled(IPv4Address(number: number))
+        guard let number = addresses?.v4(of: address),
+            ranges.own.isDialableAddress(IPv4Address(number: number))
         else {
             return true
         }
         let twin = IPAddress(v4: number)
         if twin == ranges.own.nameService.address { return true }
-        if twin == ranges.own.state.address { return configuration.hasState }
+        if twin == ranges.own.stateEndpoint.address { return configuration.hasState }
         guard let name = addresses?.workload(at: number) else { return false }
         return sessions(of: name, in: subset(at: number)).contains { id in
             guard let link = links[id], !link.liveness.isUnresponsive, let ports = link.verdicts?.ports else {

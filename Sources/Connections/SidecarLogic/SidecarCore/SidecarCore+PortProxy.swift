@@ -15,7 +15,7 @@ extension SidecarCore {
                     decision: isUnrecordable
                         ? .deny("cannot write flow records", .unrecorded)
                         : authorizer.mayEnter(publication, index, at: now),
-                    way: configuration.way(of: publication))
+                    way: configuration.forwardingTarget(of: publication))
             }, own: ownAddress, ownV6: ownAddress.flatMap(ipv6Twin))
         guard rules != portProxyRules else { return }
         portProxyRules = rules

@@ -16,7 +16,7 @@ extension WorkloadConfiguration {
         guard !serves.isEmpty else {
             return Set(listeners.filter { !$0.isLocal && $0.port.protocol == .tcp }.map(\.port)).sorted()
         }
-        let named = servesNamed + listeners.map(\.port).filter(isInRange)
+        let named = listedServedPorts + listeners.map(\.port).filter(isInServedRange)
         guard serves.contains(.any) else { return Set(named).sorted() }
         // A port on 127.0.0.1 is private if the program also listens on an external address. It is always
         // private in an image, whose programs are written for containers.
@@ -53,7 +53,7 @@ extension SidecarCore {
     /// Updates the served ports from a scan of the program's sockets.
     mutating func updateListeningPorts(on listeners: [ProgramListener]) {
         // Ignore scans while the program is being replaced, because it closes its ports but callers must keep waiting for them.
-        guard configuration.servesWhatListens, !isStopping, !isLeaving else { return }
+        guard configuration.servesDetectedPorts, !isStopping, !isLeaving else { return }
         let since = portsAwaitedSince ?? now.monotonic
         portsAwaitedSince = since
         let open = configuration.served(of: withoutClients(listeners))
@@ -83,7 +83,7 @@ extension SidecarCore {
     /// Filters out short-lived UDP sockets, such as those of DNS lookups. A possible client socket is included once it has stayed
     /// open long enough, or when a caller sends a port query because its datagram found no listener.
     private mutating func withoutClients(_ listeners: [ProgramListener]) -> [ProgramListener] {
-        let doubtful = listeners.filter { $0.mayBeClient && !configuration.isInRange($0.port) }
+        let doubtful = listeners.filter { $0.mayBeClient && !configuration.isInServedRange($0.port) }
         clientPortsSince = Dictionary(doubtful.map { ($0.port, clientPortsSince[$0.port] ?? now.monotonic) })
         { $1 }
         let isAsked = !isAwaitingPorts && links.values.contains { ($0.question?.number ?? 0) > 0 }
@@ -97,7 +97,7 @@ extension SidecarCore {
 
     /// Whether verdicts are withheld, and callers wait, until the program opens a port.
     var isAwaitingPorts: Bool {
-        guard configuration.servesWhatListens, authorizer.found.isEmpty, openGatewayPorts.isEmpty else {
+        guard configuration.servesDetectedPorts, authorizer.found.isEmpty, openGatewayPorts.isEmpty else {
             return false
         }
         guard let since = portsAwaitedSince else { return true }
@@ -126,7 +126,7 @@ extension SidecarCore {
 
     /// Asks the shell to scan the program's sockets, if port discovery is enabled.
     mutating func requestPortScan() {
-        if configuration.servesWhatListens, !isStopping { effects.append(.findPorts) }
+        if configuration.servesDetectedPorts, !isStopping { effects.append(.findPorts) }
     }
 }
 

@@ -213,7 +213,7 @@ extension SidecarCore {
         guard name != configuration.workload || !isReplica else { return }
         let isAccepted =
             serves.contains { authorizer.mayServe(name, port: $0).isAllowed }
-            || configuration.servesWhatListens && configuration.accepts.contains { $0.from.matches(name) }
+            || configuration.servesDetectedPorts && configuration.accepts.contains { $0.from.matches(name) }
         guard isAccepted else { throw .notAccepted(name) }
     }
 
@@ -232,7 +232,7 @@ extension IPAddress {
     var isOfOthers: Bool {
         if let v4 {
             let number = IPv4Address(number: v4)
-            return AddressReach(number) != .never && !number.isForHostAlone
+            return AddressReach(number) != .never && !number.isLinkLocalOrMetadata
         }
         return !isLoopback && !(high == 0 && low == 0) && high >> 54 != 0x3FA && high >> 56 != 0xFF
     }

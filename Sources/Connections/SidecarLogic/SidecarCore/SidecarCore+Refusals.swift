@@ -27,7 +27,7 @@ extension SidecarCore {
     /// Records a query for a workload that `calls` doesn't list.
     mutating func recordRefusal(_ name: WorkloadName, _ question: NameQuestion) {
         recordAttempt(
-            tried: MeshNames.spell(name, namespace: configuration.workload.namespace),
+            tried: MeshNames.dnsName(name, namespace: configuration.workload.namespace),
             port: ServicePort(0, .tcp), rule: authorizer.mayName(name, port: 0).rule, workload: name,
             isSecondHalf: question.kind == .aaaa)
     }
@@ -35,21 +35,21 @@ extension SidecarCore {
     /// Records a connection or datagram to a virtual address without a listener.
     mutating func recordRefusal(_ dial: RefusedDial) {
         let port = ServicePort(dial.destination.port, dial.flowProtocol)
-        guard !dial.destination.address.isForMany else { return recordRefusal(multicast: dial) }
+        guard !dial.destination.address.isMulticastOrBroadcast else { return recordRefusal(multicast: dial) }
         guard let address = addresses?.v4(of: dial.destination.address),
             let name = addresses?.workload(at: address), name != configuration.workload,
             callees[name]?.listeners.contains(port) != true
         else { return }
         let rule = refusalReason(name, port)
         recordAttempt(
-            tried: MeshNames.spell(name, namespace: configuration.workload.namespace) + ":\(port.port)",
+            tried: MeshNames.dnsName(name, namespace: configuration.workload.namespace) + ":\(port.port)",
             port: port, rule: rule, workload: name, source: dial.source, destination: dial.destination)
     }
 
     /// Records a multicast or broadcast datagram. The sender gets no error, so it is also logged once.
     private mutating func recordRefusal(multicast dial: RefusedDial) {
         // Match IPv6 datagrams to a discovery group by port alone, because programs repeat their IPv4 discovery messages over IPv6.
-        let group = DiscoveryGroup.allCases.first {
+        let group = MulticastDiscoveryGroup.allCases.first {
             dial.destination.address.isV6
                 ? $0.endpoint.port == dial.destination.port : $0.endpoint == dial.destination
         }

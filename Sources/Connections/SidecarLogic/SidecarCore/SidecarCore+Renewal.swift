@@ -19,10 +19,10 @@ import SidecarProtocol
 
 extension SidecarCore {
     mutating func armOwnTimers() {
-        guard let life = credential?.life else { return }
+        guard let life = credential?.lifetime else { return }
         timers.set(.ownExpiry, at: nextExpiryCheck(life.end))
-        timers.set(.renewal, at: monotonic(life.renewal(at: now.wall)))
-        timers.set(.renewalAlarm, at: monotonic(life.alarm))
+        timers.set(.renewal, at: monotonic(life.renewalTime(at: now.wall)))
+        timers.set(.renewalAlarm, at: monotonic(life.alarmTime))
     }
 
     mutating func armExpiry(of id: LinkID) {
@@ -44,30 +44,30 @@ extension SidecarCore {
     // MARK: Renewal
 
     mutating func renewalDue() {
-        guard let life = credential?.life else { return }
+        guard let life = credential?.lifetime else { return }
         effects.append(.renewCredential)
-        timers.set(.renewal, at: now.monotonic + life.retry)
+        timers.set(.renewal, at: now.monotonic + life.retryDelay)
     }
 
     mutating func renewalFailed(_ problem: String) {
         renewalProblem = problem
-        let isAlarming = credential?.life.isAlarming(at: now.wall) ?? true
+        let isAlarming = credential?.lifetime.isRenewalOverdue(at: now.wall) ?? true
         log(isAlarming ? .warning : .notice, "certificate not renewed: \(problem)")
     }
 
     mutating func renewalAlarmDue() {
-        guard let life = credential?.life else { return }
-        guard life.isAlarming(at: now.wall) else { return armOwnTimers() }
+        guard let life = credential?.lifetime else { return }
+        guard life.isRenewalOverdue(at: now.wall) else { return armOwnTimers() }
         log(
             .warning,
             "certificate renewal is overdue at \(life.percentUsed(at: now.wall)) % of its lifetime; all"
-                + " connections close when it expires in \(life.left(at: now.wall).milliseconds / 1000) s: "
+                + " connections close when it expires in \(life.remaining(at: now.wall).milliseconds / 1000) s: "
                 + (renewalProblem ?? "the issuer has not responded; run mesh check and see the node's log"))
     }
 
     /// Whether two thirds of our certificate's lifetime have passed.
     package func isRenewalAlarming(at now: WallTime) -> Bool {
-        credential?.life.isAlarming(at: now) ?? false
+        credential?.lifetime.isRenewalOverdue(at: now) ?? false
     }
 
     // MARK: Expiry

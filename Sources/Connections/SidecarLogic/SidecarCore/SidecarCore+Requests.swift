@@ -42,7 +42,7 @@ extension SidecarCore {
         guard let credential, let flow = balancing.connections[connection] else { return }
         let own = credential.certificate
         let callee = SPIFFEIdentity(trustDomain: own.trustDomain, subject: .workload(flow.workload))
-        let name: String = MeshNames.spell(flow.workload, namespace: configuration.workload.namespace)
+        let name: String = MeshNames.dnsName(flow.workload, namespace: configuration.workload.namespace)
         let record = FlowRecord(
             time: now.wall, event: .denied, flow: nil, direction: .outbound, port: flow.port,
             source: FlowRecord.End(
@@ -66,7 +66,7 @@ extension SidecarCore {
         let version: String? = id.flatMap { flows[$0]?.link }.flatMap {
             links[$0]?.session?.certificate.workloadVersion
         }
-        let name: String = MeshNames.spell(
+        let name: String = MeshNames.dnsName(
             configuration.workload, namespace: configuration.workload.namespace)
         let reason: CloseReason = if case .failure = refused.refusal { .protocolError } else { .policy }
         let record = FlowRecord(

@@ -28,7 +28,7 @@ extension SidecarCore {
     struct LinkRoute {
         var version: VersionPrefix?
         /// The peer's description of its instance, or nil if the instance has no address of its own.
-        var statement: InstanceStatement?
+        var statement: InstanceAddressInfo?
         /// The zone announced when the session was established.
         var zone: Zone?
         /// The sequence number that this sidecar has assigned to the calling peer, and reports to it with its load.

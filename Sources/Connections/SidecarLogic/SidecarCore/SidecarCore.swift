@@ -38,7 +38,7 @@ package struct SidecarCore {
     /// The virtual address ranges. Set before the first certificate arrives.
     package var ranges = LaunchRanges()
     /// Identifies this instance to peers if it has its own address. Set before the first certificate arrives.
-    package var statement: InstanceStatement?
+    package var statement: InstanceAddressInfo?
     var ownInstanceAddress: UInt32?
     /// The paused connection attempts that wait for a session with an instance, and the virtual address of each target.
     var instanceDials: [HeldDialID: UInt32] = [:]
@@ -168,7 +168,7 @@ package struct SidecarCore {
         indirect case successor(WorkloadName, Subset?)
         case instanceDial(HeldDialID)
 
-        /// A fast hash for the three timers that every flow sets and removes; see `CountedName`.
+        /// A fast hash for the three timers that every flow sets and removes; see `SequentialIdentifier`.
         func _rawHashValue(seed: Int) -> Int {
             switch self {
             case .wait(let flow): return flow._rawHashValue(seed: seed)

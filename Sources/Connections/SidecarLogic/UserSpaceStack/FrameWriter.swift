@@ -18,7 +18,7 @@ package struct FrameWriter: Sendable {
         transmissionUnit: Int = StackNetwork.transmissionUnit
     ) {
         self.workload = workload
-        gateway = range.gatewayHardware
+        gateway = range.gatewayMACAddress
         self.transmissionUnit = max(transmissionUnit, 68)
     }
 

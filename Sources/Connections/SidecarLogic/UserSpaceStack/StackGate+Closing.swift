@@ -132,7 +132,7 @@ extension StackGate {
     /// because they close their sockets without sending one.
     private func needsAnnouncedEnd(_ flow: StackFlow) -> Bool {
         exchangesEnds && meshRange.contains(flow.destination.address)
-            && ![meshRange.nameService, meshRange.state].contains(Endpoint(flow.destination))
+            && ![meshRange.nameService, meshRange.stateEndpoint].contains(Endpoint(flow.destination))
     }
 
     // MARK: From the sidecar

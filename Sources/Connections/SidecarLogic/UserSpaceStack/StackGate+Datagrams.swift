@@ -12,7 +12,7 @@ extension StackGate {
     mutating func receiveFragment(_ frame: RawSpan, at now: MonotonicTime, effects: inout [Effect]) {
         guard let fragment = IPv4Fragment(frame), fragment.hardwareSource == configuration.hardware,
             fragment.source == configuration.own,
-            fragment.hardwareDestination == meshRange.gatewayHardware,
+            fragment.hardwareDestination == meshRange.gatewayMACAddress,
             fragment.destination.number < 0xE000_0000, fragment.protocol == FlowProtocol.udp.rawValue,
             !meshRange.contains(fragment.destination) || servesDatagrams(to: fragment.destination)
         else {
@@ -29,7 +29,8 @@ extension StackGate {
     }
 
     private func servesDatagrams(to address: IPv4Address) -> Bool {
-        configuration.datapath == .slirp && meshRange.isDialled(address) && address != configuration.own
+        configuration.datapath == .slirp && meshRange.isDialableAddress(address)
+            && address != configuration.own
     }
 
     /// Filters a reassembled datagram that leaves the mesh. If it is allowed, libslirp receives it in a single frame, regardless

@@ -56,7 +56,7 @@ extension StackGate {
     /// Adds a range of addresses or ports to the allow-list, for TCP and UDP. Returns false if the list is full or the address
     /// may not be allowed.
     package mutating func allow(_ range: EgressRange, until: MonotonicTime?, at now: MonotonicTime) -> Bool {
-        if let address = range.addresses.single?.v4 {
+        if let address = range.addresses.singleAddress?.v4 {
             switch AddressReach(IPv4Address(number: address)) {
             case .never: return false
             case .inward where until != nil && ranges[range] == nil: return false
@@ -250,7 +250,7 @@ extension StackGate {
 
     private mutating func makeRoom(at now: MonotonicTime, effects: inout [Effect]) {
         let flows = egress
-        let evicted = eviction.choose(
+        let evicted = eviction.selectVictims(
             among: flows.filter { $0.key.flowProtocol == .udp }.map { ($0.key, $0.value.lastAt) }, at: now)
         for flow in evicted { endEgress(flow, .idle, at: now, effects: &effects) }
     }

@@ -37,7 +37,7 @@ extension StackGate {
         _ segment: TCPSegment, _ packet: IPv4Packet, in frame: RawSpan, at now: MonotonicTime,
         effects: inout [Effect]
     ) {
-        guard configuration.datapath == .slirp, meshRange.isDialled(packet.destination),
+        guard configuration.datapath == .slirp, meshRange.isDialableAddress(packet.destination),
             packet.destination != configuration.own
         else { return refuse(segment, packet, effects: &effects) }
         let flow = StackFlow(
@@ -168,7 +168,7 @@ extension StackGate {
     mutating func receiveVirtual(
         _ datagram: UDPDatagram, _ packet: IPv4Packet, in frame: RawSpan, effects: inout [Effect]
     ) {
-        guard configuration.datapath == .slirp, meshRange.isDialled(packet.destination),
+        guard configuration.datapath == .slirp, meshRange.isDialableAddress(packet.destination),
             packet.destination != configuration.own
         else { return prohibit(packet, in: frame, .port, effects: &effects) }
         let tuple = FourTuple(

@@ -218,7 +218,7 @@ package struct StackGate: Sendable {
             return
         }
         // Drop multicast and broadcast, which have a different destination MAC address or a destination in 224.0.0.0/3.
-        guard packet.hardwareDestination == meshRange.gatewayHardware, packet.timeToLive > 0,
+        guard packet.hardwareDestination == meshRange.gatewayMACAddress, packet.timeToLive > 0,
             packet.destination.number < 0xE000_0000
         else {
             counters.unserved &+= 1
@@ -261,7 +261,7 @@ package struct StackGate: Sendable {
         }
         let isOurs =
             packet.destination == meshRange.gateway
-            || configuration.datapath == .slirp && meshRange.isDialled(packet.destination)
+            || configuration.datapath == .slirp && meshRange.isDialableAddress(packet.destination)
         if isOurs, message.type == ICMPMessage.echoRequest {
             effects.append(.transmit(writer.echoReply(to: message, of: packet, in: frame)))
         } else {

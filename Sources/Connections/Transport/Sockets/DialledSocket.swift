@@ -46,7 +46,7 @@ package final class DialledSocket: SocketHandler {
     }
 
     package func ready(_ events: UInt32) {
-        let code = Socket.failure(of: descriptor)
+        let code = Socket.pendingError(of: descriptor)
         // Ignore the event if the socket is still connecting, because it was meant for an earlier socket with the same descriptor
         // number.
         if code == 0, Socket.peerEndpoint(of: descriptor) == nil { return }

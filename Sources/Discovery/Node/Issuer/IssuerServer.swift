@@ -75,7 +75,7 @@ final class IssuerServer: ServerConnectionDelegate {
     func processEnded(_ token: ProcessWatch.Token) {
         guard let asker = processes.removeValue(forKey: token) else { return }
         tokens = tokens.filter { $0.value != token }
-        policy.ended(asker.process)
+        policy.processExited(asker.process)
         file.ended(asker.processID, startTime: asker.startTime) { allRights }
     }
 
@@ -161,7 +161,7 @@ final class IssuerServer: ServerConnectionDelegate {
         do { process = try self.process(of: connection) } catch {
             return IssuerAnswer.refused("process \(connection.peer.processID) \(error)").encoded()
         }
-        if let reason = policy.take(grant, from: process, userID: connection.peer.userID) {
+        if let reason = policy.acceptGrant(grant, from: process, userID: connection.peer.userID) {
             NodeProgram.say("grant refused: \(reason)")
             return IssuerAnswer.refused(reason).encoded()
         }
@@ -172,10 +172,11 @@ final class IssuerServer: ServerConnectionDelegate {
     /// Logs a warning once an hour after 66 % of the issuer certificate's lifetime, because only an operator can get it renewed.
     private func warn(of issuer: Certificate, at now: Now) {
         let life = CertificateLifetime(of: issuer)
-        guard life.isAlarming(at: now.wall), warned.map({ now.monotonic - $0 >= .seconds(3600) }) ?? true
+        guard life.isRenewalOverdue(at: now.wall),
+            warned.map({ now.monotonic - $0 >= .seconds(3600) }) ?? true
         else { return }
         warned = now.monotonic
-        let hours = life.left(at: now.wall).milliseconds / 3_600_000
+        let hours = life.remaining(at: now.wall).milliseconds / 3_600_000
         NodeProgram.say(
             "the issuer certificate is at \(life.percentUsed(at: now.wall)) % of its lifetime and has not"
                 + " been renewed; certificates can be issued for only \(hours) h more: run mesh check to see"

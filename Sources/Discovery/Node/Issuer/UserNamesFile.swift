@@ -7,17 +7,19 @@ import Primitives
 struct UserNamesFile {
     private static let accountsPath = "/etc/passwd"
     private var stamps: [DomainFiles.Stamp] = []
-    private var names = UserNames()
+    private var names = UserWorkloadRules()
 
     /// Returns the current rules. A file with an error is ignored entirely, and the error is logged.
-    mutating func current() -> UserNames {
-        let found = [UserNames.path, UserNamesFile.accountsPath].map { DomainFiles.stamp($0) }
+    mutating func current() -> UserWorkloadRules {
+        let found = [UserWorkloadRules.path, UserNamesFile.accountsPath].map { DomainFiles.stamp($0) }
         guard found != stamps else { return names }
         stamps = found
         let accounts = UserNamesFile.accounts(in: UserNamesFile.read(UserNamesFile.accountsPath) ?? "")
-        names = UserNames(accounts: accounts)
-        guard let text = UserNamesFile.read(UserNames.path) else { return names }
-        do { names = try UserNames(parsing: text, accounts: accounts) } catch { NodeProgram.say("\(error)") }
+        names = UserWorkloadRules(accounts: accounts)
+        guard let text = UserNamesFile.read(UserWorkloadRules.path) else { return names }
+        do { names = try UserWorkloadRules(parsing: text, accounts: accounts) } catch {
+            NodeProgram.say("\(error)")
+        }
         return names
     }
 

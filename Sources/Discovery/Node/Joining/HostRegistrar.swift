@@ -255,7 +255,7 @@ struct HostRegistrar {
         let current = domain.issuerCertificate
         guard next.kind == .issuer, next.signingKey == domain.issuerKey.publicKey,
             next.subject == current.subject, next.trustDomain == domain.bundle.trustDomain,
-            domain.bundle.isByActiveRoot(next)
+            domain.bundle.isSignedByActiveRoot(next)
         else {
             throw FileError(
                 certificatePath, "the offered certificate is for another host", fix: "nothing has changed")
@@ -263,7 +263,7 @@ struct HostRegistrar {
         // Ignore a certificate that isn't clearly newer, because several managers may answer the same request.
         let isNewer: Bool =
             next.notAfter > current.notAfter && next.notBefore > current.notBefore + .seconds(1)
-        guard isNewer || domain.bundle.roster.forgetsSoon(current.issuerKeyID) else { return }
+        guard isNewer || domain.bundle.roster.mayForgetRootSoon(current.issuerKeyID) else { return }
         try FileBytes.replace(certificatePath, with: next.encoded)
         NodeProgram.say("renewed the issuer certificate")
     }

@@ -55,8 +55,10 @@ struct HostSigner {
     func isTurn(after former: Certificate?) -> Bool {
         guard let former, domain.rootKey == nil, domain.bundle.root(of: former) != nil else { return true }
         let roster: ManagerRoster = domain.bundle.roster
-        return former.issuerKeyID == root.publicKey.keyID || now >= CertificateLifetime(of: former).handover
-            || roster.forgetsSoon(former.issuerKeyID) && !roster.isNewcomer(root.publicKey.keyID)
+        return former.issuerKeyID == root.publicKey.keyID
+            || now >= CertificateLifetime(of: former).renewalByAnyManagerTime
+            || roster.mayForgetRootSoon(former.issuerKeyID)
+                && !roster.isAdmittedAfterLastRemoval(root.publicKey.keyID)
     }
 
     func certificate(_ host: HostRegister.Host) throws -> Certificate {

@@ -139,7 +139,7 @@ struct ManagerRegistrar {
     /// - Parameter takeovers: the IDs of the takeovers that the node accepts because no manager is reachable.
     func learn(_ offered: [[UInt8]], takeovers: [[UInt8]]) throws {
         try write(offered.compactMap { try? ManagerStatement(canonical: $0) }) { statement, roster in
-            confirmed.contains(statement.code)
+            confirmed.contains(statement.confirmationCode)
                 || takeovers.contains(statement.id)
                     && roster.standbys.contains { $0.subject == statement.subject }
         }
@@ -162,7 +162,7 @@ struct ManagerRegistrar {
         let lock = try DomainFiles.lock(paths)
         defer { close(lock) }
         guard let bundle = try DomainFiles.published(in: paths)?.bundle else { return }
-        let next = try bundle.taking(statements, accepts: accepts)
+        let next = try bundle.applying(statements, accepts: accepts)
         let held = Set(next.roster.statements.map(\.id))
         guard !isOwn || statements.allSatisfy({ held.contains($0.id) }) else { throw JoinRefusal.rosterFull }
         guard next != bundle else { return }

@@ -76,7 +76,7 @@ struct OperatingKeys {
         let expected = isNew ? try OperatingKeys.key(location.nextKey)?.publicKey : next.signingKey
         guard expected == next.signingKey,
             next.contents.hostKeyID == domain.issuerKey.publicKey.keyID,
-            domain.bundle.isByActiveRoot(next)
+            domain.bundle.isSignedByActiveRoot(next)
         else {
             throw FileError(
                 location.certificate, "the offered certificate is for another host",

@@ -66,16 +66,16 @@ final class HostCredential {
         delay = Limits.seedDelayMinimum
         lastProblem = ""
         current = credential
-        watch(credential.life)
+        watch(credential.lifetime)
         arrived(credential)
     }
 
     /// Polls the wall clock until renewal is due, because timers don't follow clock jumps or a system suspend.
     private func watch(_ life: CertificateLifetime) {
-        let left: MonotonicTime.Duration = Now.current().wall.duration(until: life.half)
-        later(min(max(left, life.retry), HostCredential.lookInterval)) {
+        let left: MonotonicTime.Duration = Now.current().wall.duration(until: life.midpoint)
+        later(min(max(left, life.retryDelay), HostCredential.lookInterval)) {
             let now: WallTime = Now.current().wall
-            if now >= life.renewal(at: now) { self.renew() } else { self.watch(life) }
+            if now >= life.renewalTime(at: now) { self.renew() } else { self.watch(life) }
         }
     }
 

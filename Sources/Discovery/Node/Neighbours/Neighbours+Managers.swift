@@ -28,7 +28,7 @@ extension Neighbours {
                 link.close("the root that certified this host was removed")
             }
         }
-        guard bundle.roster.removals.contains(where: { bundle.roster.forgetsSoon($0.subject) }) else {
+        guard bundle.roster.removals.contains(where: { bundle.roster.mayForgetRootSoon($0.subject) }) else {
             return
         }
         // Delay the renewal until the managers have the statements. Otherwise they would leave it to the removed root.
@@ -94,7 +94,7 @@ extension Neighbours {
         let statements = offered.compactMap { try? ManagerStatement(canonical: $0) }
         guard statements.contains(where: { $0.kind == .takeover }) else { return [] }
         var roster = roster
-        roster.take(statements)
+        roster.accept(statements)
         let rule = Takeover(
             hosts: delegate.hosts, revoked: delegate.revokedKeyIDs, silence: silence, at: now.wall)
         return statements.filter { $0.kind == .takeover && rule.accepts($0, in: roster) }.map(\.id)

@@ -125,7 +125,7 @@ final class ServerSocket {
         guard connectionCount < connectionCountMaximum else { throw ConnectionRefusal.tooMany }
         let pipeline = channel.pipeline.syncOperations
         let peer = try pipeline.withUnsafeTransportIfAvailable(of: NIOBSDSocket.Handle.self) { socket in
-            guard let (processID, userID) = Socket.peer(of: socket) else {
+            guard let (processID, userID) = Socket.peerCredentials(of: socket) else {
                 throw ConnectionRefusal.unknownPeer
             }
             return PeerProcess(userID: userID, processID: processID)

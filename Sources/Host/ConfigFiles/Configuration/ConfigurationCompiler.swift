@@ -121,7 +121,7 @@ package struct ConfigurationCompiler {
             configuration.readiness = .programs
         }
         problems += configuration.contradictions().map { problem($0, in: line) }
-        notes += configuration.doubts().map { problem($0, in: line) }
+        notes += configuration.warnings().map { problem($0, in: line) }
         return configuration
     }
 
@@ -155,7 +155,7 @@ package struct ConfigurationCompiler {
     private mutating func fill(
         _ configuration: inout WorkloadConfiguration, _ key: ConfigurationKey, _ value: YAMLValue
     ) {
-        let names = ConfigurationNames(namespace: namespace, trustDomain: trustDomain)
+        let names = NameResolutionContext(namespace: namespace, trustDomain: trustDomain)
         switch key.form {
         // These keys were already read, before all others.
         case .schema, .workload, .namespace: break
@@ -224,14 +224,14 @@ package struct ConfigurationCompiler {
     }
 
     private static func combined(_ items: [YAMLValue], of key: ConfigurationKey) -> [YAMLValue] {
-        let texts: [String] = key.combined(items.compactMap(\.text))
+        let texts: [String] = key.mergingHostNames(items.compactMap(\.text))
         guard items.allSatisfy({ $0.text != nil }), texts.count < items.count else { return items }
         return texts.map { YAMLValue(content: .text($0, isPlain: false), line: items[0].line) }
     }
 
     /// Parses one entry of a list-valued key, and adds it to `configuration`.
     private static func add(
-        _ item: YAMLValue, of key: ConfigurationKey, _ names: ConfigurationNames,
+        _ item: YAMLValue, of key: ConfigurationKey, _ names: NameResolutionContext,
         to configuration: inout WorkloadConfiguration
     ) throws(ConfigurationProblem) {
         switch (key.form, item.content) {

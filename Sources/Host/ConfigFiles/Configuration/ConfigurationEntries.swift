@@ -112,7 +112,7 @@ extension ConfigurationCompiler {
 
     /// Parses an `accepts` entry such as `{from: client, ports: [8080], requests: ["GET /items/*"]}`.
     static func accept(
-        _ pairs: [(key: YAMLValue, value: YAMLValue)], line: Int, _ names: ConfigurationNames
+        _ pairs: [(key: YAMLValue, value: YAMLValue)], line: Int, _ names: NameResolutionContext
     ) throws(ConfigurationProblem) -> WorkloadConfiguration.Accept {
         var values = try uniqueKeys(pairs, known: ["from", "ports", "requests"], what: "an entry of accepts")
         guard let from = values.removeValue(forKey: "from") else {
@@ -203,7 +203,7 @@ extension ConfigurationCompiler {
             throw ConfigurationProblem(
                 line: value.line, "\(key) must be a string, not \(value.spelling)",
                 fix: value.pair.map { name, value in
-                    let joint = ConfigurationKey.named(key)?.joint ?? ":"
+                    let joint = ConfigurationKey.named(key)?.entrySeparator ?? ":"
                     return "write \(name)\(joint)\(value), without a space"
                 } ?? "write a single value")
         }

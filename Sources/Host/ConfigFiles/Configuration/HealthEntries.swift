@@ -75,7 +75,7 @@ extension ConfigurationCompiler {
         }
         if let value = values["program"] { check.program = try text(value, "program") }
         if let value = values["restart"] { check.restarts = try isTrue(value, "restart") }
-        if let error = check.contradiction { throw ConfigurationProblem(line: line, error) }
+        if let error = check.validationError { throw ConfigurationProblem(line: line, error) }
         return check
     }
 

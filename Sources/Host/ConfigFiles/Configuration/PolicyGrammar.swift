@@ -33,10 +33,10 @@ package enum PolicyGrammar {
     package static func pattern(
         _ text: String, trustDomain: String?
     ) throws(ConfigurationError) -> IdentityPattern {
-        let isWhole = if case .workload = MeshNames.read(text, namespace: "") { true } else { false }
+        let isWhole = if case .workload = MeshNames.parse(text, namespace: "") { true } else { false }
         guard text.contains("/") || isWhole else {
             var spelled = text == "*" ? "*/*, or default/*" : "default/\(text)"
-            if case .workload(let name) = MeshNames.read(text, namespace: "default") {
+            if case .workload(let name) = MeshNames.parse(text, namespace: "default") {
                 spelled = name.description
             }
             throw ConfigurationError(

@@ -30,7 +30,9 @@ extension ConfigurationCompiler {
         for item in values["needs"].map(texts) ?? [] {
             let text = try text(item, "needs")
             program.needs.append(
-                try item.checked { () throws(ConfigurationError) in try WorkloadProgram.Need(parsing: text) })
+                try item.checked { () throws(ConfigurationError) in
+                    try WorkloadProgram.ProgramDependency(parsing: text)
+                })
         }
         if let value = values["helper"] { program.isHelper = try isTrue(value, "helper") }
         if let variables = values["environment"] { program.environment = try environment(variables) }
@@ -40,7 +42,7 @@ extension ConfigurationCompiler {
         if let value = values["restart"] {
             let word = try text(value, "restart")
             program.restart = try value.checked { () throws(ConfigurationError) in
-                try ConfigurationGrammar.restart(word)
+                try ConfigurationGrammar.restartPolicy(word)
             }
         }
         if let value = values["health"] { program.health = try healthCheck(value) }
@@ -63,7 +65,7 @@ extension ConfigurationCompiler {
     ) throws(ConfigurationProblem) {
         guard let place = try? WorkloadName(namespace: "default", name: "program") else { return }
         var own = WorkloadConfiguration(workload: place)
-        let names = ConfigurationNames(namespace: "default", trustDomain: nil)
+        let names = NameResolutionContext(namespace: "default", trustDomain: nil)
         for name in WorkloadProgram.imageKeys {
             guard let value = values[name], let key = ConfigurationKey.named(name) else { continue }
             guard values["image"] != nil else {
@@ -99,7 +101,7 @@ extension ConfigurationCompiler {
     private static func environment(_ value: YAMLValue) throws(ConfigurationProblem) -> [String] {
         var variables: [String] = []
         for (text, line) in try pairs(value, "environment") {
-            guard let variable = try? ConfigurationGrammar.variable(text) else {
+            guard let variable = try? ConfigurationGrammar.environmentVariable(text) else {
                 throw ConfigurationProblem(
                     line: line, "\"\(text)\" is not a valid environment variable",
                     fix: "write {NAME: value}")

@@ -35,7 +35,9 @@ struct DeviceFile {
     func add(_ names: [String], to edits: inout DeviceEdits) throws(ConfigurationProblem) {
         let chosen = [common] + devices.filter { names.contains($0.name) }.map(\.edits)
         for case let part? in chosen {
-            edits.environment += part.texts("env").filter { (try? ConfigurationGrammar.variable($0)) != nil }
+            edits.environment += part.texts("env").filter {
+                (try? ConfigurationGrammar.environmentVariable($0)) != nil
+            }
             edits.groups += part.texts("additionalGids").compactMap { UInt32($0) }.filter { $0 != 0 }
             for node in part.items("deviceNodes") {
                 let path = try node.path("path")

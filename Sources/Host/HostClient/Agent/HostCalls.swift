@@ -25,7 +25,7 @@ package final class HostCalls {
     private struct Call {
         let process: pid_t?
         let stream: FramedStream
-        var heardAt = MonotonicTime.awakeMilliseconds()
+        var heardAt = MonotonicTime.millisecondsExcludingSuspend()
         var isConnected = false
     }
 
@@ -65,8 +65,8 @@ package final class HostCalls {
     package func answers(to query: (String) -> HostQuery) -> [String: JSON] {
         for host in hosts { start(query(host), at: host) }
         var answers: [String: JSON] = [:]
-        let deadline: Int = MonotonicTime.awakeMilliseconds() + 20_000
-        while !open.isEmpty, MonotonicTime.awakeMilliseconds() < deadline {
+        let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + 20_000
+        while !open.isEmpty, MonotonicTime.millisecondsExcludingSuspend() < deadline {
             for case (let host, .bytes(let bytes)) in events(of: open) {
                 answers[host] = JSON(parsing: bytes)
             }
@@ -76,8 +76,10 @@ package final class HostCalls {
 
     /// Retries the hosts that have no open call but whose heartbeats are arriving.
     package func resume(_ query: (String) -> HostQuery) {
-        guard calls.count < hosts.count, MonotonicTime.awakeMilliseconds() >= retriesAt else { return }
-        retriesAt = MonotonicTime.awakeMilliseconds() + 2_000
+        guard calls.count < hosts.count, MonotonicTime.millisecondsExcludingSuspend() >= retriesAt else {
+            return
+        }
+        retriesAt = MonotonicTime.millisecondsExcludingSuspend() + 2_000
         for host in hosts where calls[host] == nil && isAlive(host) { start(query(host), at: host) }
     }
 
@@ -97,7 +99,7 @@ package final class HostCalls {
     }
 
     private func receive(from host: String) -> Event? {
-        calls[host]?.heardAt = MonotonicTime.awakeMilliseconds()
+        calls[host]?.heardAt = MonotonicTime.millisecondsExcludingSuspend()
         switch try? calls[host].map({
             try HostMessage(canonical: try $0.stream.receive(atMost: HostMessage.bytesMaximum + 16))
         }) {
@@ -113,18 +115,18 @@ package final class HostCalls {
 
     private func silence(of host: String) -> Event? {
         guard let call = calls[host] else { return nil }
-        let quiet = MonotonicTime.awakeMilliseconds() - call.heardAt
+        let quiet = MonotonicTime.millisecondsExcludingSuspend() - call.heardAt
         let isSilent =
             quiet > 2_000 && !isAlive(host) || quiet > HostCalls.timeoutMilliseconds && !call.isConnected
         return isSilent ? .failed(.silence) : nil
     }
 
     private func isAlive(_ host: String) -> Bool {
-        if MonotonicTime.awakeMilliseconds() > living.at + 500 {
+        if MonotonicTime.millisecondsExcludingSuspend() > living.at + 500 {
             let all = (try? DomainHosts.running(paths)?.all()) ?? []
             living = (
                 all.isEmpty ? nil : Set(all.filter(\.isAlive).map(\.hostStatus.host)),
-                MonotonicTime.awakeMilliseconds()
+                MonotonicTime.millisecondsExcludingSuspend()
             )
         }
         return living.hosts?.contains(host) ?? true

@@ -161,7 +161,7 @@ package enum HostMessage: Equatable {
         case 5: self = try .drop(volume: fields.text(0), lineages: [String: Lineage](fields, 1))
         case 6: self = .inventory
         case 9: self = try .findPaths(fields.texts(0))
-        case 7: self = try .accept(volume: fields.text(0), fields.choice(1))
+        case 7: self = try .accept(volume: fields.text(0), fields.enumCase(1))
         case 8: self = try .returnToOrigin(volume: fields.text(0))
         case 60: self = try .log(volume: fields.text(0), hasLineages: fields.isTrue(1))
         case 150: self = try .useAside(fields.text(0))
@@ -186,7 +186,7 @@ package enum HostMessage: Equatable {
                 hosts: fields.texts(0, "names"), time: fields.unsigned(1),
                 pauseMilliseconds: fields.unsigned(2))
         case 24: self = try .refused(what: fields.text(0), fix: fields.text(1))
-        default: throw fields.refusal()
+        default: throw fields.invalidFieldError()
         }
     }
 

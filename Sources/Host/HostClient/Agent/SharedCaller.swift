@@ -55,7 +55,7 @@ package final class SharedCaller {
             launch = try? HostSocket.launchCaller(of: wanted.sorted(), paths)
             if launch != nil { hosts = wanted }
         }
-        usedAt = MonotonicTime.awakeMilliseconds()
+        usedAt = MonotonicTime.millisecondsExcludingSuspend()
         // Also pass the launcher's error pipe, so that the launcher gets no SIGPIPE once the agent has closed its own copy.
         if let launch { mesh_send(reply, [1] as [UInt8], 1, [launch.channel, launch.errorOutput], 2) }
     }
@@ -65,7 +65,8 @@ package final class SharedCaller {
         _ = launch.drainStandardError()
         let current: TrustFiles? = try? TrustFiles(paths)
         let hasEnded: Bool = Poll.events(of: Poll.Source(launch.channel, events: 0)) != 0
-        let isIdle: Bool = MonotonicTime.awakeMilliseconds() - usedAt > SharedCaller.idleMilliseconds
+        let isIdle: Bool =
+            MonotonicTime.millisecondsExcludingSuspend() - usedAt > SharedCaller.idleMilliseconds
         if hasEnded || isIdle || current?.bundle != trust?.bundle || current?.issuer != trust?.issuer {
             release()
         }

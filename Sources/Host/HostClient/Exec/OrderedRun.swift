@@ -28,7 +28,7 @@ package struct OrderedRun {
     private var outputs: [StreamRelay] = []
 
     package init(
-        _ order: ProgramOrder, isInteractive: Bool, offer: InputOffer? = nil, at socket: OrdersSocket
+        _ order: ProgramExecRequest, isInteractive: Bool, offer: InputOffer? = nil, at socket: OrdersSocket
     )
         throws(CommandError)
     {
@@ -52,7 +52,7 @@ package struct OrderedRun {
         guard file >= 0, FileBytes.write(order.encoded(), to: file) else {
             throw CommandError("the request is too large: \(errorText(errno))", fix: "shorten the command")
         }
-        let request = ProgramRequest.begin.encoded()
+        let request = ProgramControlMessage.begin.encoded()
         // A send error is ignored, because it means that the other end has closed, which the next read detects.
         mesh_send(socket.descriptor, request, request.count, [file] + streams.program, 4)
         close(file)
@@ -99,7 +99,7 @@ package struct OrderedRun {
                 continue
             }
             // Signals from the keyboard go to the program's whole process group.
-            let request = ProgramRequest.signal(signal.number, toGroup: signal.code > 0).encoded()
+            let request = ProgramControlMessage.signal(signal.number, toGroup: signal.code > 0).encoded()
             mesh_send(socket.descriptor, request, request.count, nil, 0)
         }
     }

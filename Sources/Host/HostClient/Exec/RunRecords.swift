@@ -44,13 +44,14 @@ package struct RunRecords {
         .map { ($0.process, mesh_pidfd_open($0.process)) }.filter { $0.1 >= 0 }
         defer { for process in processes { close(process.handle) } }
         for (signal, milliseconds) in [(SIGTERM, timeoutMilliseconds), (SIGKILL, 10_000)] {
-            let deadline: Int = MonotonicTime.awakeMilliseconds() + milliseconds
+            let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + milliseconds
             for process in processes where Poll.events(of: .input(process.handle)) == 0 {
                 kill(process.id, signal)
             }
             let haveEnded: Bool = processes.allSatisfy {
                 Poll.wait(
-                    for: .input($0.handle), milliseconds: max(0, deadline - MonotonicTime.awakeMilliseconds())
+                    for: .input($0.handle),
+                    milliseconds: max(0, deadline - MonotonicTime.millisecondsExcludingSuspend())
                 )
                     == .ready
             }

@@ -33,7 +33,7 @@ package struct ForwardLaunch {
                 Publication(address: port.address, port: number, target: port.calleePort, callee: port.callee)
             )
         }
-        for (_, line) in lines { words += ["--publish", line.text] }
+        for (_, line) in lines { words += ["--publish", line.spellingWithOptions] }
         try self.init(words, lines: lines, in: paths)
     }
 
@@ -116,7 +116,7 @@ package struct ForwardLaunch {
 
     /// Passes the launcher the listening socket for one of the ports that it was started with.
     package func give(_ port: OpenedPort, calledBy _: String = "") throws(CommandError) {
-        let text = Array((lines.first { $0.port == port.forwarded }?.line.text ?? "").utf8)
+        let text = Array((lines.first { $0.port == port.forwarded }?.line.spellingWithOptions ?? "").utf8)
         defer { close(port.listener) }
         guard mesh_send(channel, text, text.count, [port.listener], 1) == text.count else {
             throw CommandError("mesh-launch has exited: \(errorText(errno))", fix: "try again")
@@ -134,10 +134,10 @@ package struct ForwardLaunch {
     }
 
     private func ended(within milliseconds: Int) -> Bool {
-        let deadline = MonotonicTime.awakeMilliseconds() + milliseconds
+        let deadline = MonotonicTime.millisecondsExcludingSuspend() + milliseconds
         while true {
             if ChildProcess.reapIfEnded(process) != nil { return true }
-            guard MonotonicTime.awakeMilliseconds() < deadline else { return false }
+            guard MonotonicTime.millisecondsExcludingSuspend() < deadline else { return false }
             usleep(5_000)
         }
     }

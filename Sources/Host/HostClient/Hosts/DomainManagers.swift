@@ -126,11 +126,11 @@ package struct DomainManagers {
     /// Waits until the trust bundle's manager roster satisfies `isDone`. Returns false on timeout.
     package static func wait(_ paths: MeshPaths, seconds: Int, until isDone: (ManagerRoster) -> Bool) -> Bool
     {
-        let deadline = MonotonicTime.awakeMilliseconds() + seconds * 1000
+        let deadline = MonotonicTime.millisecondsExcludingSuspend() + seconds * 1000
         repeat {
             if let files = try? TrustFiles(paths), isDone(files.bundle.roster) { return true }
             usleep(10_000)
-        } while MonotonicTime.awakeMilliseconds() < deadline
+        } while MonotonicTime.millisecondsExcludingSuspend() < deadline
         return false
     }
 }

@@ -58,7 +58,7 @@ extension MeshPaths {
     package func makeImageDirectories() throws(CommandError) {
         for directory in [
             imageBlobsDirectory, imageLayoutsDirectory, imageTreesDirectory, imageNamesDirectory,
-            comingImagesDirectory,
+            incomingImagesDirectory,
             pinnedImagesDirectory,
         ] { try PrivateDirectory.make(directory, in: self) }
     }

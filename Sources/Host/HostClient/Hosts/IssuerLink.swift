@@ -11,8 +11,8 @@ package enum IssuerLink {
     /// Sends a request to the issuer. Waits up to 5 s for its socket, because a node that has just started opens its own socket
     /// while the issuer is still creating the first trust domain.
     package static func ask(_ order: HostOrder, _ paths: MeshPaths) throws(CommandError) {
-        let deadline = MonotonicTime.awakeMilliseconds() + 5_000
-        while MonotonicTime.awakeMilliseconds() < deadline {
+        let deadline = MonotonicTime.millisecondsExcludingSuspend() + 5_000
+        while MonotonicTime.millisecondsExcludingSuspend() < deadline {
             if let connection = try FrameConnection(
                 paths.issuerSocket, of: "issuer", frameBytesMaximum: Limits.nodeFrameBytesMaximum)
             {

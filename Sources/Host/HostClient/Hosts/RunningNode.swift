@@ -19,9 +19,9 @@ package struct RunningNode {
             return
         }
         if !NodeUnit(paths).start() { try RunningNode.start(directories) }
-        let deadline = MonotonicTime.awakeMilliseconds() + 10_000
+        let deadline = MonotonicTime.millisecondsExcludingSuspend() + 10_000
         while try NodeQuery(paths) == nil {
-            guard MonotonicTime.awakeMilliseconds() < deadline else {
+            guard MonotonicTime.millisecondsExcludingSuspend() < deadline else {
                 throw CommandError(
                     "mesh-node is not responding at \(paths.topicsSocket)", fix: "see \(paths.nodeLog)")
             }
@@ -122,11 +122,11 @@ package struct RunningNode {
     ///
     /// - Parameter message: `invite` or `inviteGuests`.
     package func expect(_ message: ClientMessage) throws(CommandError) {
-        let deadline = MonotonicTime.awakeMilliseconds() + 10_000
+        let deadline = MonotonicTime.millisecondsExcludingSuspend() + 10_000
         while true {
             guard case .refused(let reason) = try ask(message) else { return }
             let problem = try status().configurationProblem
-            guard problem.isEmpty, MonotonicTime.awakeMilliseconds() < deadline else {
+            guard problem.isEmpty, MonotonicTime.millisecondsExcludingSuspend() < deadline else {
                 throw problem.isEmpty
                     ? CommandError(refusal: reason)
                     : CommandError(
@@ -138,8 +138,8 @@ package struct RunningNode {
 
     /// Returns whether the inviting host could connect back to this host, or nil if it hasn't reported that in time.
     package func isReachable(within seconds: Int) throws(CommandError) -> Bool? {
-        let deadline = MonotonicTime.awakeMilliseconds() + seconds * 1000
-        while MonotonicTime.awakeMilliseconds() < deadline {
+        let deadline = MonotonicTime.millisecondsExcludingSuspend() + seconds * 1000
+        while MonotonicTime.millisecondsExcludingSuspend() < deadline {
             if let isReachable = try status().isReachable { return isReachable }
             usleep(5_000)
         }
@@ -148,9 +148,9 @@ package struct RunningNode {
 
     /// Waits until another host's node is connected.
     package func isLinked(within seconds: Int) throws(CommandError) -> Bool {
-        let deadline = MonotonicTime.awakeMilliseconds() + seconds * 1000
+        let deadline = MonotonicTime.millisecondsExcludingSuspend() + seconds * 1000
         while try status().neighbours == 0 {
-            guard MonotonicTime.awakeMilliseconds() < deadline else { return false }
+            guard MonotonicTime.millisecondsExcludingSuspend() < deadline else { return false }
             usleep(5_000)
         }
         return true

@@ -23,7 +23,7 @@ package enum HeldPolicy {
             do throws(PolicyError) {
                 let policy = try SignedPolicy(canonical: bytes)
                 // Skip a policy signed by a removed manager. The policy that removes that manager is still to arrive.
-                if files.bundle.isCutOff(policy.certificate) { continue }
+                if files.bundle.isVoidedByRootRemoval(policy.certificate) { continue }
                 try files.bundle.verify(policy)
                 if !policies.contains(where: { $0.head == policy.head }) { policies.append(policy) }
             } catch {

@@ -37,8 +37,8 @@ package struct PolicyLink: ~Copyable {
     private func hand(over policy: SignedPolicy) throws(CommandError) {
         client.send(.policy(.request(policy.head, offset: 0)))
         client.send(.policy(.head(policy.head)))
-        let deadline = MonotonicTime.awakeMilliseconds() + 30_000
-        while MonotonicTime.awakeMilliseconds() < deadline {
+        let deadline = MonotonicTime.millisecondsExcludingSuspend() + 30_000
+        while MonotonicTime.millisecondsExcludingSuspend() < deadline {
             switch client.receive(within: 10) {
             case .message(.policy(.head(policy.head))): return
             case .message(.policy(.head(let head))) where head.epoch > policy.head.epoch:

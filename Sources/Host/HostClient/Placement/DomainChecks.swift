@@ -60,7 +60,7 @@ package enum DomainChecks {
             isAlone ? "no other host is reachable, so check this host's network and load first; " : ""
         return .bad(
             "hosts", "\(name) is not responding",
-            fix: HostLoad.explaining("\(doubt)if \(name) is off, \(remedy)"))
+            fix: HostLoad.prefixingOverloadNote("\(doubt)if \(name) is off, \(remedy)"))
     }
 
     private static func updates(_ hosts: DomainHosts) throws -> [Finding] {

@@ -14,7 +14,7 @@ extension DomainHosts {
     /// Waits for the first status of each new host that may run workloads, so that a command decides with all hosts and their orders.
     package func waitForNewHosts() throws(CommandError) {
         guard scope == .domain else { return }
-        let begin = MonotonicTime.awakeMilliseconds()
+        let begin = MonotonicTime.millisecondsExcludingSuspend()
         var isTold = false
         // Poll, because only the node knows which hosts are new, and it doesn't report changes.
         try runner.wait(
@@ -22,7 +22,7 @@ extension DomainHosts {
         ) { () throws(CommandError) in
             let names = try silentNewHosts()
             if names.isEmpty { return true }
-            let duration = MonotonicTime.awakeMilliseconds() - begin
+            let duration = MonotonicTime.millisecondsExcludingSuspend() - begin
             if duration > DomainHosts.silentMilliseconds, !isTold {
                 isTold = true
                 Notices.send(

@@ -28,12 +28,12 @@ extension DomainHosts {
     ///   - version: the version of the order that was sent; nil for the current order.
     ///   - isChange: whether one instance must show that the new version works.
     ///   - awaitsOnlyLaunch: whether it is enough that each program was executed, even if it has failed since.
-    ///   - deadline: in `MonotonicTime.awakeMilliseconds`.
+    ///   - deadline: in `MonotonicTime.millisecondsExcludingSuspend`.
     package func waitUntilPlaced(
         _ name: WorkloadName, version: UInt64? = nil, isChange: Bool = false, awaitsHealth: Bool = false,
         awaitsOnlyLaunch: Bool = false, deadline: Int? = nil
     ) throws(CommandError) -> Outcome {
-        let begin = MonotonicTime.awakeMilliseconds()
+        let begin = MonotonicTime.millisecondsExcludingSuspend()
         var version = version
         var isTold = false
         var retirement: RetirementWait?
@@ -51,14 +51,14 @@ extension DomainHosts {
                 guard found.allSatisfy({ $0.claim.standing == .ready }) else { return .runs(found) }
                 return try outcome(of: name, running: found, view, &retirement, deadline: deadline)
             }
-            if let deadline, MonotonicTime.awakeMilliseconds() >= deadline {
+            if let deadline, MonotonicTime.millisecondsExcludingSuspend() >= deadline {
                 return .failed(
                     "was not ready within --wait-timeout", fix: "see mesh ps, and mesh logs \(name)")
             }
             let waitReason = try progress.waitReason.map { (waitReason) throws(CommandError) in
                 try resolved(waitReason)
             }
-            let duration = MonotonicTime.awakeMilliseconds() - begin
+            let duration = MonotonicTime.millisecondsExcludingSuspend() - begin
             if scope == .host || duration > DomainHosts.answerMilliseconds,
                 let failure = try failure(
                     of: name, progress, waitReason, view,
@@ -109,8 +109,8 @@ extension DomainHosts {
     /// Waits until a dependency is satisfied.
     ///
     /// - Returns: the reason if it won't be, otherwise nil.
-    package func wait(for need: Need) throws(CommandError) -> String? {
-        let begin: Int = MonotonicTime.awakeMilliseconds()
+    package func wait(for need: StartDependency) throws(CommandError) -> String? {
+        let begin: Int = MonotonicTime.millisecondsExcludingSuspend()
         var failure: String?
         try runner.wait(deadline: nil, recheck: RunnerClient.clockRecheck) { () throws(CommandError) in
             let view: HostPlacer = try view()
@@ -120,10 +120,10 @@ extension DomainHosts {
                 $0.claim.signs.contains(.failed)
             }
             if reason.isStuck || hasFailed { failure = try wording(of: reason) }
-            if MonotonicTime.awakeMilliseconds() - begin > DomainHosts.examinationMilliseconds,
+            if MonotonicTime.millisecondsExcludingSuspend() - begin > DomainHosts.examinationMilliseconds,
                 let held = try pendingDependency(from: need, view)
             {
-                failure = "\(need.wording) (\(held.reason))"
+                failure = "\(need.waitingPhrase) (\(held.reason))"
             }
             return failure != nil
         }
@@ -132,7 +132,7 @@ extension DomainHosts {
 
     /// Returns the direct or transitive dependency whose home host doesn't start it, if any. Such a workload otherwise looks as
     /// if it were starting.
-    private func pendingDependency(from first: Need, _ view: HostPlacer) throws(CommandError)
+    private func pendingDependency(from first: StartDependency, _ view: HostPlacer) throws(CommandError)
         -> PendingWorkload?
     {
         var chain: [WorkloadName] = [first.workload]
@@ -148,7 +148,9 @@ extension DomainHosts {
     private func replaced(_ name: WorkloadName, _ version: UInt64?) throws(CommandError) -> Outcome {
         var found: (host: String, setback: Setback)?
         // Wait briefly, because the status that gives the reason may arrive just after the replacing order.
-        try runner.wait(deadline: MonotonicTime.awakeMilliseconds() + (scope == .host ? 10 : 1_000)) {
+        try runner.wait(
+            deadline: MonotonicTime.millisecondsExcludingSuspend() + (scope == .host ? 10 : 1_000)
+        ) {
             () throws(CommandError) in
             found = try view().setbacks.first { _, setback in
                 setback.workload == name && setback.version == version && setback.hasReplaced

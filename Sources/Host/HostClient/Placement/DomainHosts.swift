@@ -132,7 +132,7 @@ package struct DomainHosts {
 
     /// Waits until this host has heard from the others, shortly after it begins to take part.
     package func waitUntilHeard() throws(CommandError) {
-        let deadline = MonotonicTime.awakeMilliseconds() + DomainHosts.beginningMilliseconds
+        let deadline = MonotonicTime.millisecondsExcludingSuspend() + DomainHosts.beginningMilliseconds
         let isHeard = try runner.wait(deadline: deadline) { () throws(CommandError) in try !all().isEmpty }
         if isHeard { return try waitForOthers() }
         throw CommandError(
@@ -158,7 +158,7 @@ package struct DomainHosts {
     private func waitForOthers() throws(CommandError) {
         guard hasJustBegun else { return }
         let expected = otherHosts().count(where: \.isHere)
-        let deadline = MonotonicTime.awakeMilliseconds() + 3_000
+        let deadline = MonotonicTime.millisecondsExcludingSuspend() + 3_000
         try runner.wait(deadline: deadline) { () throws(CommandError) in try all().count > expected }
     }
 

@@ -112,7 +112,7 @@ extension DomainHosts {
         switch waitReason {
         case .need(let need, let state):
             let how = try wording(of: state, need)
-            return need.wording + (how.isEmpty ? "" : ", which \(how)")
+            return need.waitingPhrase + (how.isEmpty ? "" : ", which \(how)")
         case .trial(let tried, true):
             return
                 "to be updated, and still runs the previous version, "
@@ -122,7 +122,8 @@ extension DomainHosts {
         }
     }
 
-    private func wording(of state: WaitReason.Needed, _ need: Need) throws(CommandError) -> String {
+    private func wording(of state: WaitReason.Needed, _ need: StartDependency) throws(CommandError) -> String
+    {
         switch state {
         case .unknown: return scope == .host ? "isn't managed here" : "is not deployed in the domain"
         case .stopped: return "was stopped"

@@ -59,7 +59,7 @@ extension DomainHosts {
     ) throws(CommandError) -> Outcome? {
         let hosts: [String] = view.retiringInstances(of: name).hosts
         guard wait != nil || !hosts.isEmpty else { return .runs(running) }
-        let now: Int = MonotonicTime.awakeMilliseconds()
+        let now: Int = MonotonicTime.millisecondsExcludingSuspend()
         if wait == nil {
             wait = RetirementWait(stopTimeout: try longestStopTimeout(of: name), limit: deadline, at: now)
         }

@@ -42,7 +42,9 @@ package enum ReservedNamespace {
 
     /// Returns the `mesh check` finding about users' workloads in the reserved namespace.
     package static func findings(_ paths: MeshPaths) -> [Finding] {
-        let specs = StoredOrders.specs(in: paths).filter { $0.value.typed?.isPortRelay != true }
+        let specs = StoredOrders.specs(in: paths).filter {
+            $0.value.decodedConfiguration?.isPortRelay != true
+        }
         let names = intruders(among: specs.mapValues(\.source)).sorted().map(\.description)
         guard !names.isEmpty else { return [] }
         return [

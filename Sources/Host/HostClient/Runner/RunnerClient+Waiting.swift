@@ -22,7 +22,7 @@ extension RunnerClient {
     /// Waits until a condition is met. It is checked now, after each change at the runner, and at the deadline.
     ///
     /// - Parameters:
-    ///   - deadline: in `MonotonicTime.awakeMilliseconds`.
+    ///   - deadline: in `MonotonicTime.millisecondsExcludingSuspend`.
     ///   - recheck: the longest time between two checks, in milliseconds. The default serves to detect a runner that hangs.
     /// - Returns: false if the deadline came first.
     @discardableResult
@@ -31,15 +31,16 @@ extension RunnerClient {
     ) throws(Failure) -> Bool {
         var watch: RevisionWatch?
         while true {
-            let begin: Int = MonotonicTime.awakeMilliseconds()
+            let begin: Int = MonotonicTime.millisecondsExcludingSuspend()
             if try isMet() { return true }
             if let deadline, begin >= deadline { return false }
-            let now: Int = MonotonicTime.awakeMilliseconds()
+            let now: Int = MonotonicTime.millisecondsExcludingSuspend()
             // Pause between checks, because a large domain changes constantly and its runner needs time for other work.
             usleep(UInt32(min(200, max(10, now - begin))) * 1_000)
             watch = watch ?? RevisionWatch(paths)
             watch?.waitForChange(
-                milliseconds: min(now + recheck, deadline ?? .max) - MonotonicTime.awakeMilliseconds())
+                milliseconds: min(now + recheck, deadline ?? .max)
+                    - MonotonicTime.millisecondsExcludingSuspend())
         }
     }
 

@@ -132,7 +132,7 @@ package final class RunnerClient {
         else {
             throw CommandError(
                 "mesh-runner at \(paths.runnerSocket) is not responding",
-                fix: HostLoad.explaining("try again, or see \(paths.runnerLog)"))
+                fix: HostLoad.prefixingOverloadNote("try again, or see \(paths.runnerLog)"))
         }
         guard case .refused(let why, let fix) = answer else {
             answers?[bytes] = answer

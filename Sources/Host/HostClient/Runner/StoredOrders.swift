@@ -77,7 +77,7 @@ extension WorkloadSpec {
 
     /// Returns the spec's typed config, compiling it if the spec is from an earlier release that stored only the text.
     package func readConfiguration(trustDomain: String? = nil) -> WorkloadConfiguration? {
-        typed
+        decodedConfiguration
             ?? (try? ConfigurationCompiler.compile(configuration, file: source, trustDomain: trustDomain))?
             .configuration
     }

@@ -32,15 +32,17 @@ package enum Destination: Equatable {
         if NetworkLiteral.isAddress(host) {
             self = .outside(host: host, port)
         } else if host.contains("/") || !host.contains(".") {
-            let parts = MeshNames.dashed(host).split(separator: "/", omittingEmptySubsequences: false)
-                .map(String.init)
+            let parts = MeshNames.replacingUnderscores(host).split(
+                separator: "/", omittingEmptySubsequences: false
+            )
+            .map(String.init)
             guard parts.count <= 2,
                 let name = try? WorkloadName(
                     namespace: parts.count == 2 ? parts[0] : namespace, name: parts[parts.count - 1])
             else { throw wrong }
             self = .workload(name, port)
         } else {
-            switch MeshNames.read(host, namespace: namespace) {
+            switch MeshNames.parse(host, namespace: namespace) {
             case .workload(let name): self = .workload(name, port)
             case .version(let name, _), .instance(let name, _): self = .workload(name, port)
             case .meshOther: throw wrong

@@ -148,7 +148,7 @@ extension Instance {
         if case let one = InstanceName(text), let wanted = one.number {
             return isCalled(one.workload) && number == wanted
         }
-        let name = MeshNames.dashed(text)
+        let name = MeshNames.replacingUnderscores(text)
         return workload == name || workload.hasSuffix("/" + name)
             || (name.count >= 4 && id.hasPrefix(name.lowercased()))
             // If the sidecar doesn't respond, only the first 16 digits of the ID are known.

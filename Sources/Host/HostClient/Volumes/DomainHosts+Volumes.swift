@@ -50,7 +50,7 @@ extension DomainHosts {
 
     /// Waits briefly until the status of each live host reflects a change that was already made to its volumes.
     package func waitForStatuses(where isCurrent: (HostStatus) -> Bool) throws(CommandError) {
-        let deadline: Int = MonotonicTime.awakeMilliseconds() + DomainHosts.reportMilliseconds
+        let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + DomainHosts.reportMilliseconds
         try runner.wait(deadline: deadline) { () throws(CommandError) in
             try all().filter(\.isAlive).map(\.hostStatus).allSatisfy(isCurrent)
         }

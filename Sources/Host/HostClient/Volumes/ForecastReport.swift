@@ -148,7 +148,7 @@ extension ForecastReport.Row {
             fix = "add copies: 2 for a copy from the last minute"
         case .waitsForHost(let mount):
             kind = "stays"
-            text = "is down and its data is unavailable, because \(mount.wording) stays on that host"
+            text = "is down and its data is unavailable, because \(mount.displayName) stays on that host"
             fix =
                 mount.role == .pinned
                 ? "upgrade all hosts, and apply it again" : "mesh plan shows that mount's role"

@@ -56,7 +56,7 @@ package struct LineageRecords {
         try PrivateDirectory.make(directory, in: paths)
         let draft = "\(directory)/.\(getpid())"
         do { try FileBytes.replace(path, with: bytes, draft: draft) } catch {
-            guard FileBytes.replaceOrReuse(path, with: bytes), Durable.sync(path) else {
+            guard FileBytes.replaceOrOverwrite(path, with: bytes), Durable.sync(path) else {
                 throw WriteFailure.unwritable(path, code: error.code)
             }
         }
@@ -64,7 +64,7 @@ package struct LineageRecords {
 
     func forget(_ volume: String) {
         unlink(parentLink(of: volume))
-        if unlink(file(volume)) == 0 { _ = Durable.syncName(file(volume)) }
+        if unlink(file(volume)) == 0 { _ = Durable.syncDirectoryEntry(file(volume)) }
     }
 
     /// Returns the path of a symlink to the real directory that contained a bind mount at its last start.

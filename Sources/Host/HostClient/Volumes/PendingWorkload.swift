@@ -144,9 +144,10 @@ package struct PendingWorkload {
         let gone = host == nil ? "is off" : "is not responding"
         let isMinority = !work.volumes.isEmpty && known.isMinorityAlive
         let command = "mesh hosts drain \(work.home) --off" + (isMinority ? " --yes" : "")
-        let fixed: Mount? = try hosts.order(of: work.workload)?.spec?.mounts.first(where: \.isFixed)
+        let fixed: Mount? = try hosts.order(of: work.workload)?.spec?.mounts.first(
+            where: \.pinsWorkloadToHost)
         if let fixed {
-            reason = "\(fixed.wording) stays on \(work.home), which \(gone)"
+            reason = "\(fixed.displayName) stays on \(work.home), which \(gone)"
             advice = ["once \(work.home) is back, the service resumes there"]
             return
         }

@@ -55,12 +55,12 @@ package struct VolumeRecords {
     }
 
     package func remove(_ record: VolumeRecord) {
-        if unlink(file(record)) == 0 { Durable.syncName(file(record)) }
+        if unlink(file(record)) == 0 { Durable.syncDirectoryEntry(file(record)) }
     }
 
     /// Deletes a volume's records. Called when the volume was deleted, or has content that no deployment order knows of.
     package func forget(_ volume: String) {
-        unlink(paths.frozenMark(of: volume))
+        unlink(paths.frozenMarkerFile(of: volume))
         LineageRecords(paths: paths).forget(volume)
         remove(VolumeRecord(volumes: [volume], epoch: 0))
     }

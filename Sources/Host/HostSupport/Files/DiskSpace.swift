@@ -31,7 +31,7 @@ package enum DiskSpace {
 
     /// Flushes the whole file system that contains `directory` to disk.
     package static func sync(_ directory: String) throws {
-        guard Durable.syncDisk(of: directory) else { throw failure(directory) }
+        guard Durable.syncFileSystem(of: directory) else { throw failure(directory) }
     }
 
     /// Flushes one file or directory to disk.

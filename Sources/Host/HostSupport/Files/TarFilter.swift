@@ -9,7 +9,7 @@
 import Workloads
 
 package struct TarFilter {
-    package typealias Refusal = TarRefusal
+    package typealias Refusal = TarFormatError
 
     /// A path's components.
     package typealias Path = [[UInt8]]

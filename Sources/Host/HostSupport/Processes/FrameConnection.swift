@@ -34,7 +34,7 @@ package struct FrameConnection: ~Copyable {
 
     /// The process that listens at the other end.
     package var peer: pid_t? {
-        Socket.peer(of: descriptor).flatMap { $0.process > 1 ? $0.process : nil }
+        Socket.peerCredentials(of: descriptor).flatMap { $0.process > 1 ? $0.process : nil }
     }
 
     /// Sends a frame. If the peer has disconnected, the next read reports that.

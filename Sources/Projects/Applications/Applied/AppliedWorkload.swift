@@ -42,12 +42,14 @@ package struct AppliedWorkload {
             if case .named(let name) = $0.source { .named(name) } else { nil }
         }
         return configuration.namedVolumes { !excepted.contains($0.source) }
-            + Set(spec.mounts.filter(\.isRedirected).map { spec.title(ofVolume: $0.volume) }).sorted()
+            + Set(
+                spec.mounts.filter(\.isBackedByImplicitVolume).map { spec.qualifiedName(ofVolume: $0.volume) }
+            ).sorted()
     }
 
     /// The workload's `volumes`, excluding those that mesh generates.
     package var dataVolumes: [String] {
-        let generated: [String] = (generatedVolumes ?? []).map(spec.title(ofVolume:))
+        let generated: [String] = (generatedVolumes ?? []).map(spec.qualifiedName(ofVolume:))
         return volumes.filter { !generated.contains($0) }
     }
 

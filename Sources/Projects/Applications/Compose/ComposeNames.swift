@@ -13,21 +13,21 @@ struct ComposeNames {
         let key: String
         /// The service's name in the file, if it needs an alias. Nil if it matches the workload's name, which already resolves in
         /// any case and with `_` for `-`.
-        let ownName: KnownName?
+        let ownName: NameAlias?
         /// The service's other names: its `container_name` and `hostname`, which apply in every network, and its per-network aliases.
-        let others: [(name: KnownName, network: String?)]
+        let others: [(name: NameAlias, network: String?)]
 
         init(_ service: ComposeValue.Entry, _ workload: WorkloadName) {
             // Skip a name that couldn't be looked up anyway.
-            func known(_ name: String) -> KnownName? {
-                try? ConfigurationGrammar.knownName("\(name)=\(workload)", namespace: workload.namespace)
+            func known(_ name: String) -> NameAlias? {
+                try? ConfigurationGrammar.nameAlias("\(name)=\(workload)", namespace: workload.namespace)
             }
             call = .init(target: workload, port: nil)
             accept = .init(
                 from: IdentityPattern(namespace: .exactly(workload.namespace), name: .exactly(workload.name)),
                 ports: [])
             key = service.key.lowercased()
-            ownName = MeshNames.dashed(key) == workload.name ? nil : known(service.key)
+            ownName = MeshNames.replacingUnderscores(key) == workload.name ? nil : known(service.key)
             var names: [(String?, String?)] = ["container_name", "hostname"].map {
                 (service.value[$0]?.text, nil)
             }
@@ -105,11 +105,11 @@ struct ComposeNames {
     }
 
     /// Returns the aliases under which `service` can reach itself and the services that share a network with it.
-    func knownNames(of service: String, among neighbours: [Member]) -> [KnownName] {
+    func knownNames(of service: String, among neighbours: [Member]) -> [NameAlias] {
         let all = neighbours + (positions[service].map { [members[$0]] } ?? [])
         guard all.contains(where: { $0.ownName != nil || !$0.others.isEmpty }) else { return [] }
         let own = Set(networks[service] ?? [])
-        var names: [KnownName] = []
+        var names: [NameAlias] = []
         var taken = Set(own.isEmpty ? [] : all.map(\.key))
         for member in all {
             if let name = member.ownName {

@@ -79,7 +79,7 @@ extension ComposePlan {
                 "\(entry.key) runs once in each instance of \(owner.key)",
                 fix: "set the number of replicas on \(owner.key)")
         }
-        let awaited = Need(workload: guest.configuration.workload, condition: .completed)
+        let awaited = StartDependency(workload: guest.configuration.workload, condition: .completed)
         for other in workloads where other.services[0].configuration.needs.contains(awaited) {
             let value = project.root["services"]?[other.service]
             guard value.flatMap(ComposePlan.networkOwner) != owner.key else { continue }
@@ -155,7 +155,7 @@ extension ComposePlan {
         joined.configuration.placement.data.exceptions.local += other.placement.data.exceptions.local
         if let contradiction = joined.configuration.contradictions().first { throw contradiction.error }
         owner = joined
-        let isEarly = other.needs.contains(Need(workload: own.workload, condition: .healthy))
+        let isEarly = other.needs.contains(StartDependency(workload: own.workload, condition: .healthy))
         return .otherwise(
             "runs as the program \(program.name) of \(own.workload): both are updated together, and share "
                 + "their limits and log"
@@ -190,14 +190,14 @@ extension ComposePlan {
                 [.init(name: configuration.programs[0].name, isCompleted: false)]
                 + inner.map { .init(name: $0.workload.name, isCompleted: $0.condition == .completed) }
         }
-        var needs: [Need] = []
+        var needs: [StartDependency] = []
         for need in configuration.needs {
             let target = moved[need.workload] ?? need.workload
             guard target != configuration.workload else { continue }
             if let index = needs.firstIndex(where: { $0.workload == target }) {
                 if need.condition != .started { needs[index].condition = need.condition }
             } else {
-                needs.append(Need(workload: target, condition: need.condition))
+                needs.append(StartDependency(workload: target, condition: need.condition))
             }
         }
         configuration.needs = needs

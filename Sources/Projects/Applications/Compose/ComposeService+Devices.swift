@@ -53,7 +53,7 @@ extension ComposeService {
 
     /// Adds the GPUs that `NVIDIA_VISIBLE_DEVICES` selects, as NVIDIA's runtime does, unless another key already requests GPUs.
     mutating func addDevicesOfRuntime(_ value: ComposeValue) throws(FileNote) {
-        guard !configuration.image.devices.contains(where: { !$0.onHost.hasPrefix("/") })
+        guard !configuration.image.devices.contains(where: { !$0.hostDeviceName.hasPrefix("/") })
         else { return }
         let start = "NVIDIA_VISIBLE_DEVICES="
         let names =

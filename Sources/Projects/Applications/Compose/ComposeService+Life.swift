@@ -7,9 +7,9 @@ import Workloads
 extension ComposeService {
     // MARK: Start dependencies
 
-    mutating func need(_ workload: WorkloadName, _ condition: Need.Condition) {
+    mutating func need(_ workload: WorkloadName, _ condition: StartDependency.Condition) {
         guard !configuration.needs.contains(where: { $0.workload == workload }) else { return }
-        configuration.needs.append(Need(workload: workload, condition: condition))
+        configuration.needs.append(StartDependency(workload: workload, condition: condition))
     }
 
     mutating func readNeeds(_ value: ComposeValue) throws(FileNote) {
@@ -30,7 +30,7 @@ extension ComposeService {
             if project.hasNone(entry.key) { continue }
             let condition = try entry.value["condition"]?.string("condition") ?? "service_started"
             let need = try entry.value.checked { () throws(ConfigurationError) in
-                try ConfigurationGrammar.need(
+                try ConfigurationGrammar.startDependency(
                     "\(workload.name):\(condition)", namespace: workload.namespace)
             }
             configuration.needs.removeAll { $0.workload == workload }
@@ -78,7 +78,7 @@ extension ComposeService {
             // As in Docker, a zero duration selects the default, except for `start_period`.
             if duration.milliseconds > 0 || key == "start_period" { check[keyPath: location] = duration }
         }
-        if let contradiction = check.contradiction { throw value.note(contradiction) }
+        if let contradiction = check.validationError { throw value.note(contradiction) }
         configuration.health = check
     }
 
@@ -99,7 +99,7 @@ extension ComposeService {
         }
         guard !text.isEmpty else { return }
         configuration.restart = try value.checked { () throws(ConfigurationError) in
-            try ConfigurationGrammar.restart(text)
+            try ConfigurationGrammar.restartPolicy(text)
         }
         workload.forbidsRestart = configuration.restart == .never
     }
@@ -127,7 +127,7 @@ extension ComposeService {
         guard let size = value["options"]?["max-size"]?.text else { return }
         let files = value["options"]?["max-file"]?.text.map { ",keep=\($0)" } ?? ""
         configuration.log = try value.checked { () throws(ConfigurationError) in
-            try ConfigurationGrammar.outputKeeping(size + files)
+            try ConfigurationGrammar.outputRetention(size + files)
         }
     }
 
@@ -153,7 +153,7 @@ extension ComposeService {
         }
         if let condition = try value["restart_policy"]?["condition"]?.string("condition") {
             // Also accept the values of `restart`, because existing files use them here.
-            let restart = condition == "any" ? .always : try? ConfigurationGrammar.restart(condition)
+            let restart = condition == "any" ? .always : try? ConfigurationGrammar.restartPolicy(condition)
             guard let restart else {
                 throw value.note(
                     "unknown condition \(condition)", fix: "use any, on-failure or none")
@@ -164,7 +164,7 @@ extension ComposeService {
             configuration.restart = .always
         }
         if value["endpoint_mode"]?.text?.lowercased() == "dnsrr" {
-            workload.listNames = [InstanceStatement.anyName]
+            workload.listNames = [InstanceAddressInfo.anyName]
         }
         configuration.placement.endsFirst = value["update_config"]?["order"]?.text == "stop-first"
         if let limits = value["resources"]?["limits"] { try readDeployedLimits(limits) }
@@ -184,7 +184,7 @@ extension ComposeService {
     private mutating func reserve(_ text: String, _ value: ComposeValue) throws(FileNote) {
         var reserve = configuration.placement.reserve
         try value.checked { () throws(ConfigurationError) in
-            try ConfigurationGrammar.reserve(text, into: &reserve)
+            try ConfigurationGrammar.parseResourceRequest(text, into: &reserve)
         }
         configuration.placement.reserve = reserve
     }
@@ -198,7 +198,7 @@ extension ComposeService {
                 .otherwise("hosts are selected only by name and label, not by \(text)"))
         }
         let condition = try value.checked { () throws(ConfigurationError) in
-            try ConfigurationGrammar.condition(label + text.dropFirst(subject.count))
+            try ConfigurationGrammar.hostConstraint(label + text.dropFirst(subject.count))
         }
         configuration.placement.conditions.append(condition)
     }

@@ -44,7 +44,7 @@ extension ComposeService {
     /// Adds an alias, given as `NAME=TARGET`. Skips a name that is already defined, or is invalid and so couldn't be looked up anyway.
     private mutating func know(_ text: String) {
         guard
-            let name = try? ConfigurationGrammar.knownName(text, namespace: configuration.workload.namespace),
+            let name = try? ConfigurationGrammar.nameAlias(text, namespace: configuration.workload.namespace),
             !configuration.names.contains(where: { $0.name == name.name })
         else { return }
         configuration.names.append(name)
@@ -106,7 +106,7 @@ extension ComposeService {
                     continue
                 }
                 let name = try item.checked { () throws(ConfigurationError) in
-                    try ConfigurationGrammar.knownName(
+                    try ConfigurationGrammar.nameAlias(
                         "\(entry.key)=\(address)", namespace: configuration.workload.namespace)
                 }
                 guard case .address = name.target else {

@@ -8,7 +8,7 @@ extension ComposeService {
             key.form == .ports ? ["port", "to", "protocol", "balance"] : ["from", "ports", "requests"]
         func isEntry(_ item: ComposeValue) -> Bool { item.entries.contains { known.contains($0.key) } }
         guard value.items.contains(where: isEntry) else {
-            return try value.strings(key.name, joint: key.joint)
+            return try value.strings(key.name, joint: key.entrySeparator)
         }
         var texts: [String] = []
         for item in value.items {

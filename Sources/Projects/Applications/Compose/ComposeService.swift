@@ -81,7 +81,7 @@ package struct ComposeService {
                 value["x-mesh"]?.line ?? entry.line, "services.\(entry.key).x-mesh",
                 (value["x-mesh"] ?? value).source.path
             )
-            for doubt in configuration.httpDoubts() { tell(.otherwise("\(doubt.error)")) }
+            for doubt in configuration.httpWarnings() { tell(.otherwise("\(doubt.error)")) }
         }
         offerState()
         addProxyVariables()
@@ -147,7 +147,7 @@ package struct ComposeService {
         }
         // Normalize the name as a mesh config does, so that the next `mesh apply` detects no change.
         configuration.image.name = try value.checked { () throws(ConfigurationError) in
-            try ImageName(parsing: name).familiar
+            try ImageName(parsing: name).shortName
         }
     }
 
@@ -227,7 +227,7 @@ package struct ComposeService {
         let variables = variables.lastOfEachName
         for variable in variables {
             _ = try value.checked { () throws(ConfigurationError) in
-                try ConfigurationGrammar.variable(variable)
+                try ConfigurationGrammar.environmentVariable(variable)
             }
         }
         configuration.image.environment = variables
@@ -319,10 +319,10 @@ package struct ComposeService {
 
     /// Reads one `x-mesh` key into the configuration, replacing any value derived from standard compose keys.
     mutating func read(_ key: ConfigurationKey, _ value: ComposeValue) throws(FileNote) {
-        let own = ConfigurationNames(
+        let own = NameResolutionContext(
             namespace: configuration.workload.namespace, trustDomain: host.trustDomain)
         var fresh = WorkloadConfiguration(workload: configuration.workload)
-        for text in key.combined(try ComposeService.texts(value, of: key)) {
+        for text in key.mergingHostNames(try ComposeService.texts(value, of: key)) {
             try value.checked { () throws(ConfigurationError) in try key.read(text, own, &fresh) }
         }
         key.copy(fresh, &configuration)
@@ -333,7 +333,7 @@ package struct ComposeService {
         if key.form == .ports || key.form == .callers { return try entryTexts(value, of: key) }
         guard key.isList else { return [try value.string(key.name)] }
         guard key.form == .pairs, value.text == nil else {
-            return try value.strings(key.name, joint: key.joint)
+            return try value.strings(key.name, joint: key.entrySeparator)
         }
         var texts: [String] = []
         for entry in try value.pairs() { texts.append("\(entry.key)=\(try entry.value.string(entry.key))") }

@@ -71,7 +71,7 @@ package struct ComposeWorkload: Sendable {
     @Boxed package var configuration: WorkloadConfiguration
     /// How long the service may take to stop, or nil if the file doesn't specify it.
     package var stopTimeout: MonotonicTime.Duration?
-    package var limits: [Preparation.Limit] = []
+    package var limits: [PreLaunchSetup.Limit] = []
     package var job = JobSettings()
     package var openInput: OpenInput?
     /// The value of `container_name`, if set.
@@ -109,7 +109,7 @@ package struct ComposeWorkload: Sendable {
     package var parallelSet: String?
     /// The `calls` entries that let the workload's instances reach each other, once each instance has its own address.
     package var ownCalls: [WorkloadConfiguration.Call] = []
-    /// See `InstanceStatement.listNames`.
+    /// See `InstanceAddressInfo.listNames`.
     package var listNames: [String] = []
 
     init(_ entry: ComposeValue.Entry, _ name: WorkloadName) {

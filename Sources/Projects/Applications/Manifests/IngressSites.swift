@@ -102,7 +102,7 @@ struct IngressSites {
             (try? target(backend, in: ingress.namespace))?.0
             ?? (named?.callees.first ?? routes.lazy.compactMap(\.callees.first).first)?.member.name
         guard let owner, let site = try? Site(fields: fields) else { return false }
-        sites[owner, default: []].append(site.closed)
+        sites[owner, default: []].append(site.denyingAllClients)
         return true
     }
 

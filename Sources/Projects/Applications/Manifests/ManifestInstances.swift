@@ -71,7 +71,7 @@ struct ManifestInstances {
         else {
             return
         }
-        var range = InstanceRange()
+        var range = AutoscalingRange()
         range.least = UInt64(try object.spec?["minReplicas"]?.integer("minReplicas") ?? 1)
         range.most = UInt64(try object.spec?["maxReplicas"]?.integer("maxReplicas") ?? 0)
         guard (1...range.most).contains(range.least), range.most <= Limits.instancesMaximum else {
@@ -93,7 +93,7 @@ struct ManifestInstances {
         }
         placement.count = .number(range.least)
         placement.range = range
-        if placement.contradiction != nil {
+        if placement.autoscalingError != nil {
             return tell(
                 object, "metrics", object.spec?["metrics"],
                 "the number of instances is fixed, because no container of \(kind) \(name) has "
@@ -106,7 +106,8 @@ struct ManifestInstances {
         }
     }
 
-    private mutating func readMetrics(_ object: ManifestObject, _ range: inout InstanceRange) throws(FileNote)
+    private mutating func readMetrics(_ object: ManifestObject, _ range: inout AutoscalingRange)
+        throws(FileNote)
     {
         if let share = object.spec?["targetCPUUtilizationPercentage"] {
             range.processor = .share(try ManifestInstances.share(share, "targetCPUUtilizationPercentage"))
@@ -136,7 +137,8 @@ struct ManifestInstances {
         }
     }
 
-    private static func aim(_ measure: ComposeValue, _ name: String) throws(FileNote) -> InstanceRange.Amount
+    private static func aim(_ measure: ComposeValue, _ name: String) throws(FileNote)
+        -> AutoscalingRange.UsageTarget
     {
         // Also accept the fields of earlier API versions, which aren't nested under `target`.
         if let share = measure["target"]?["averageUtilization"] ?? measure["targetAverageUtilization"] {
@@ -164,7 +166,7 @@ struct ManifestInstances {
         return share
     }
 
-    private mutating func readBehavior(_ object: ManifestObject, _ range: inout InstanceRange)
+    private mutating func readBehavior(_ object: ManifestObject, _ range: inout AutoscalingRange)
         throws(FileNote)
     {
         func timeout(
@@ -211,8 +213,8 @@ struct ManifestInstances {
                 "the budget has neither minAvailable nor maxUnavailable", fix: "add maxUnavailable: 1")
         }
         let text = try value.string(least == nil ? "maxUnavailable" : "minAvailable")
-        var budget = InstanceBudget(
-            try value.checked { () throws(ConfigurationError) in try InstanceBudget.amount(text) })
+        var budget = AvailabilityBudget(
+            try value.checked { () throws(ConfigurationError) in try AvailabilityBudget.amount(text) })
         budget.isMissing = least == nil
         if names.count > 1 { budget.group = object.name }
         for index in workloads.indices where names.contains(workloads[index].configuration.workload) {

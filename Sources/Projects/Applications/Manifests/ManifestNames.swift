@@ -164,9 +164,9 @@ struct ManifestNames {
     // MARK: DNS names
 
     /// Returns the DNS names by which workloads in `namespace` reach the Services.
-    func known(in namespace: String) -> [KnownName] {
-        var names: [KnownName] = []
-        func add(_ name: String, of service: ManifestObject, _ target: KnownName.Target) {
+    func known(in namespace: String) -> [NameAlias] {
+        var names: [NameAlias] = []
+        func add(_ name: String, of service: ManifestObject, _ target: NameAlias.Target) {
             let whole = "\(name).\(service.namespace)"
             let own = service.namespace == namespace ? [name] : []
             for text in own + [whole, "\(whole).svc", "\(whole).svc.cluster.local"] {
@@ -176,7 +176,7 @@ struct ManifestNames {
                 {
                     continue
                 }
-                let known = KnownName(text.lowercased(), target)
+                let known = NameAlias(text.lowercased(), target)
                 if !names.contains(known) { names.append(known) }
             }
         }
@@ -212,14 +212,14 @@ struct ManifestNames {
     }
 
     /// Returns the SRV records for a Service's named ports, such as `_http._tcp.web`.
-    private static func services(_ route: Route, in namespace: String) -> [KnownName] {
+    private static func services(_ route: Route, in namespace: String) -> [NameAlias] {
         let service = route.service
         let whole = "\(service.name).\(service.namespace).svc.cluster.local"
         // A headless Service resolves to its individual instances.
         let isHeadless = service.spec?["clusterIP"]?.text == "None"
         let single = route.callees.filter { $0.subdomain == service.name }.compactMap(\.hostName)
         let hosts = isHeadless && !single.isEmpty ? single.map { "\($0).\(whole)" } : [whole]
-        var names: [KnownName] = []
+        var names: [NameAlias] = []
         for port in service.spec?["ports"]?.items ?? [] {
             guard let name = port["name"]?.text, let number = port["port"]?.text.flatMap({ UInt16($0) })
             else {
@@ -229,7 +229,7 @@ struct ManifestNames {
             let locations = [label + whole] + (service.namespace == namespace ? [label + service.name] : [])
             for location in locations {
                 names += hosts.map {
-                    KnownName(location.lowercased(), .service($0.lowercased(), port: number))
+                    NameAlias(location.lowercased(), .service($0.lowercased(), port: number))
                 }
             }
         }

@@ -141,8 +141,8 @@ package struct ManifestPlan {
             let before = object.name + "-\(ordinal - 1)"
             if let before = try? WorkloadName(namespace: name.namespace, name: before) {
                 reader.configuration.needs.append(
-                    Need(
-                        workload: before, condition: reader.configuration.isChecked ? .healthy : .started)
+                    StartDependency(
+                        workload: before, condition: reader.configuration.hasChecks ? .healthy : .started)
                 )
             }
         }

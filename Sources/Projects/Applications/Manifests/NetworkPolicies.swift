@@ -205,7 +205,7 @@ struct NetworkPolicies {
         return locations.flatMap { location in
             ranges.compactMap { range in
                 try? WorkloadConfiguration.Egress(
-                    parsing: range.map { "\(location):\($0.spelledPorts)" } ?? location)
+                    parsing: range.map { "\(location):\($0.portRangeText)" } ?? location)
             }
         }
     }

@@ -39,8 +39,10 @@ extension PodReader {
     /// The Pod's `restartPolicy`.
     private var policy: String? { object.pod?["spec"]?["restartPolicy"]?.text }
 
-    private var needs: [WorkloadProgram.Need] {
-        firstPrograms.last.map { [WorkloadProgram.Need(name: $0.name, isCompleted: !$0.isHelper)] } ?? []
+    private var needs: [WorkloadProgram.ProgramDependency] {
+        firstPrograms.last.map {
+            [WorkloadProgram.ProgramDependency(name: $0.name, isCompleted: !$0.isHelper)]
+        } ?? []
     }
 
     private mutating func program(_ item: ComposeValue) throws(FileNote) -> WorkloadProgram {
@@ -55,7 +57,7 @@ extension PodReader {
         reader.resources = nil
         reader.configuration.image = ImageSettings()
         reader.configuration.command = []
-        reader.configuration.placement.reserve = PlacementSettings.Reserve()
+        reader.configuration.placement.reserve = PlacementSettings.ResourceRequest()
         reader.configuration.limits = ResourceLimits()
         reader.read(item, by: ManifestField.container, at: "\(location.key).\(given)")
         reader.probes.expand(reader.variables)

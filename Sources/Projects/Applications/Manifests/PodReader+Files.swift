@@ -124,7 +124,7 @@ extension PodReader {
     private func scratch(_ name: String) -> String {
         let isOnce =
             object.kind == .cronJob || isJob && object.pod?["spec"]?["restartPolicy"]?.text != "OnFailure"
-        return (isOnce ? Volume.Scratch.ofLaunch : .ofInstance).rawValue + name
+        return (isOnce ? Volume.ScratchLifetime.ofLaunch : .ofInstance).rawValue + name
     }
 
     private mutating func emptyDirectory(_ order: ComposeValue, _ name: String) throws(FileNote) -> PodVolume

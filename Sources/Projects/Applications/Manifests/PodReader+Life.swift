@@ -72,7 +72,7 @@ extension PodReader {
         if let count = try value["failureThreshold"]?.integer("failureThreshold") {
             check.retries = UInt32(min(max(count, 1), Int(Limits.healthRetriesMaximum)))
         }
-        if let contradiction = check.contradiction { throw value.note(contradiction) }
+        if let contradiction = check.validationError { throw value.note(contradiction) }
         return check
     }
 
@@ -222,7 +222,7 @@ extension PodReader {
 
     mutating func readOverlap(_ value: ComposeValue) throws(FileNote) {
         let text = try value.string("concurrencyPolicy")
-        guard let overlap = Schedule.Overlap(rawValue: text.lowercased()) else {
+        guard let overlap = Schedule.OverlapPolicy(rawValue: text.lowercased()) else {
             throw value.note(
                 "unknown concurrencyPolicy \(text)", fix: "use Allow, Forbid or Replace")
         }
@@ -288,7 +288,7 @@ extension PodReader {
         for value in values {
             let text = "\(label == "kubernetes.io/hostname" ? "host" : label)\(isWanted ? "=" : "!=")\(value)"
             let condition = try location.checked { () throws(ConfigurationError) in
-                try ConfigurationGrammar.condition(text)
+                try ConfigurationGrammar.hostConstraint(text)
             }
             if !configuration.placement.conditions.contains(condition) {
                 configuration.placement.conditions.append(condition)
@@ -300,7 +300,7 @@ extension PodReader {
         let name = try value.string("nodeName")
         configuration.placement.conditions.append(
             try value.checked { () throws(ConfigurationError) in
-                try ConfigurationGrammar.condition("host=\(name)")
+                try ConfigurationGrammar.hostConstraint("host=\(name)")
             })
     }
 
@@ -362,7 +362,7 @@ extension PodReader {
             for name in item["hostnames"]?.items ?? [] {
                 let text = try name.string("hostnames")
                 let known = try name.checked { () throws(ConfigurationError) in
-                    try ConfigurationGrammar.knownName("\(text)=\(address)", namespace: namespace)
+                    try ConfigurationGrammar.nameAlias("\(text)=\(address)", namespace: namespace)
                 }
                 guard case .address = known.target else {
                     throw item.note("\"\(address)\" is not a valid address", fix: "write ip: 192.0.2.7")

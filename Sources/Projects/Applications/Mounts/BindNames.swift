@@ -83,7 +83,7 @@ struct BindNames {
             paths(in: directory).compactMap { spec, path -> Root? in
                 let theirs: String = MountRoles.whole(BindNames.key(of: path, in: directory), in: other)
                 let name: String = BindNames.usualName(of: path, in: directory)
-                let title: String = spec.title(ofVolume: name)
+                let title: String = spec.qualifiedName(ofVolume: name)
                 guard theirs != path, surroundings.storedVolumes.contains(title),
                     surroundings.kind(theirs) != .missing, surroundings.bindDirectory(title) == theirs
                 else { return nil }
@@ -118,8 +118,9 @@ struct BindNames {
     /// Returns the stored volumes with a service suffix that belong to the applied services, even if their orders no longer exist.
     private func storedSeparateRoots(in directory: String) -> [Root] {
         paths(in: directory).compactMap { spec, path in
-            let expected: String = spec.title(ofVolume: BindNames.separateName(of: path, spec))
-            let prefix: String = spec.title(ofVolume: BindNames.usualName(of: path, in: directory)) + "-"
+            let expected: String = spec.qualifiedName(ofVolume: BindNames.separateName(of: path, spec))
+            let prefix: String =
+                spec.qualifiedName(ofVolume: BindNames.usualName(of: path, in: directory)) + "-"
             // Also match other suffixes by directory, because the service may have been renamed since its volume was created.
             let title: String? =
                 surroundings.storedVolumes.contains(expected)

@@ -103,7 +103,7 @@ package struct MountRoles {
     private mutating func confineNestedBinds() {
         for index in mounts.indices {
             for (number, mount) in mounts[index].enumerated()
-            where !mount.isRedirected && mount.role != .project {
+            where !mount.isBackedByImplicitVolume && mount.role != .project {
                 guard let path = mount.path, let passage = surroundings.binds.passage(of: path),
                     path.hasSuffix(passage.subpath)
                 else { continue }
@@ -221,7 +221,7 @@ package struct MountRoles {
                 })
             else { continue }
             throw ConfigurationError(
-                "\(mark.mount.wording) is both \(mark.role.rawValue) and \(other.role.rawValue)",
+                "\(mark.mount.displayName) is both \(mark.role.rawValue) and \(other.role.rawValue)",
                 fix: "remove one of the two entries")
         }
         return marks
@@ -389,8 +389,11 @@ package struct MountRoles {
         for spec in surroundings.standing
         where spec.workload.namespace == namespace && spec.placement.count != .eachHost {
             guard let hosts = surroundings.running[spec.workload] else { continue }
-            for volume in spec.typedWithoutPeers?.images.flatMap(\.volumes) ?? [] where !volume.isReadOnly {
-                guard case .path(let path) = volume.source, spec.needs(path: path) else { continue }
+            for volume in spec.configurationWithoutPeers?.images.flatMap(\.volumes) ?? []
+            where !volume.isReadOnly {
+                guard case .path(let path) = volume.source, spec.requiresExisting(path: path) else {
+                    continue
+                }
                 found.append((MountRoles.whole(path, in: spec.directory), hosts))
             }
         }
@@ -407,7 +410,7 @@ package struct MountRoles {
             for (number, mount) in mounts[index].enumerated()
             where mount.source == .image && mount.role == .data {
                 let former: Mount? = standing.first {
-                    $0.isRedirected && $0.source == .image && $0.target == mount.target
+                    $0.isBackedByImplicitVolume && $0.source == .image && $0.target == mount.target
                         && $0.program == mount.program
                 }
                 guard former != nil || surroundings.movesAll else {
@@ -419,7 +422,7 @@ package struct MountRoles {
                     (try? WorkloadName(namespace: name.namespace, name: mount.program)) ?? name
                 let usual: String = ComposeWorkload.ImageVolume(owner: owner, target: mount.target).name
                 let isTaken: Bool =
-                    usual.utf8.count > 100 || named.contains(service.spec.title(ofVolume: usual))
+                    usual.utf8.count > 100 || named.contains(service.spec.qualifiedName(ofVolume: usual))
                     || mounts.joined().contains { $0.volume == usual }
                 let hash: String = SHA256.hash(Array("\(name) \(mount.program) \(mount.target)".utf8)).prefix(
                     4

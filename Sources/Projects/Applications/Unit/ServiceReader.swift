@@ -194,15 +194,15 @@ package struct ServiceReader {
     }
 
     /// Returns a step that removes the unit's PID file, because a killed program leaves it behind and the next run might trust it.
-    private func formerIDFile() throws(FileNote) -> [Preparation.Step] {
+    private func formerIDFile() throws(FileNote) -> [PreLaunchSetup.Step] {
         guard let (name, _) = try last("PIDFile") else { return [] }
         let path = name.hasPrefix("/") ? name : try specifiers.expand("%t/", 1) + name
-        return [Preparation.Step(removingPIDFile: path)]
+        return [PreLaunchSetup.Step(removingPIDFile: path)]
     }
 
-    private func steps(_ key: String) throws(FileNote) -> [Preparation.Step] {
+    private func steps(_ key: String) throws(FileNote) -> [PreLaunchSetup.Step] {
         let areForRoot = try last("PermissionsStartOnly").map { ServiceReader.isTrue($0.value) } ?? false
-        var steps: [Preparation.Step] = []
+        var steps: [PreLaunchSetup.Step] = []
         for entry in file.list("Service", key) {
             for command in try commands(entry) {
                 steps.append(

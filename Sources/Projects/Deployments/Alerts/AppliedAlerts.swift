@@ -44,13 +44,13 @@ package struct AppliedAlerts {
             try KeyFiles.makeDirectory(paths.alertsDirectory)
             try KeyFiles.replace(paths.alertSettingsFile, settings.encoded())
         }
-        let deadline = MonotonicTime.awakeMilliseconds() + 10_000
+        let deadline = MonotonicTime.millisecondsExcludingSuspend() + 10_000
         repeat {
             _ = try runner.list()
             usleep(20_000)
             stored = try StoredAlerts(paths)
         } while (stored.status.settingsTime < settings.time || !stored.status.behind.isEmpty)
-            && MonotonicTime.awakeMilliseconds() < deadline
+            && MonotonicTime.millisecondsExcludingSuspend() < deadline
         guard stored.status.settingsTime >= settings.time, stored.settings.receivers == receivers else {
             throw CommandError(
                 "mesh-runner did not load the alerts in \(source), or another host just changed them",

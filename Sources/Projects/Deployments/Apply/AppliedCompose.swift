@@ -107,7 +107,7 @@ package struct AppliedCompose {
             $0.source == .path(path)
         }.map(\.target)
         return standing?.mounts.contains {
-            $0.isRedirected && targets.contains($0.target)
+            $0.isBackedByImplicitVolume && targets.contains($0.target)
                 && $0.path.map {
                     standing?.isSameBind($0, as: path, in: FilePath.directory(of: file)) == true
                 } == true

@@ -21,7 +21,7 @@ package enum AppliedImages {
         lazy var checked: [WorkloadSpec] = StoredOrders.versions(in: paths).filter { $0.health != nil }
         var checks: [String: HealthCheck?] = [:]
         func healthCheck(_ digest: String, _ name: ImageName) -> HealthCheck? {
-            let key: String = "\(name.full) \(digest)"
+            let key: String = "\(name.fullName) \(digest)"
             let check: HealthCheck? =
                 checks[key] ?? store.healthCheck(ofImage: digest, named: name, among: checked)
             checks[key] = .some(check)
@@ -36,7 +36,7 @@ package enum AppliedImages {
             for settings in configuration.images {
                 let name = try ImageArgument.name(settings.name)
                 var health: HealthCheck?
-                origins[name.full] = standing?.imageOrigins[name.full]
+                origins[name.fullName] = standing?.imageOrigins[name.fullName]
                 if let updated, let digest = updated.images[name] {
                     digests[name] = digest
                     health = updated.healthOfImage ?? store.image(name, digest: digest)?.healthCheck
@@ -44,7 +44,8 @@ package enum AppliedImages {
                     taken.digest != store.image(name)?.digest,
                     [nil, taken.digest].contains(store.standingDigest(of: name, in: configuration.workload))
                 {
-                    (digests[name], origins[name.full]) = store.order(of: taken, named: name, after: standing)
+                    (digests[name], origins[name.fullName]) = store.order(
+                        of: taken, named: name, after: standing)
                     (health, isPinned) = (taken.healthCheck, true)
                 } else if !pulls, let digest = store.standingDigest(of: name, in: configuration.workload) {
                     digests[name] = digest
@@ -55,7 +56,7 @@ package enum AppliedImages {
                             try store.bringFromAnywhere(ImageSource(of: name), as: name)
                         } else { StoredImage?.none }
                     let ordered = image.map { store.order(of: $0, named: name, after: standing) }
-                    (digests[name], origins[name.full]) = (ordered?.digest, ordered?.origin)
+                    (digests[name], origins[name.fullName]) = (ordered?.digest, ordered?.origin)
                     health = image.flatMap {
                         $0.healthCheck ?? healthCheck($0.digest, name)
                     }
@@ -70,7 +71,7 @@ package enum AppliedImages {
             }
             workloads[index].spec.images = digests
             workloads[index].spec.imageOrigins = origins
-            if isPinned { workloads[index].spec.orderImages() }
+            if isPinned { workloads[index].spec.pinImageDigests() }
         }
     }
 
@@ -84,16 +85,17 @@ package enum AppliedImages {
         .compactMap { try? ImageName(parsing: $0.name) }
         let access = RegistryAccess(paths)
         if !followed.isEmpty { access.suspendSweeps() }
-        return Set(followed).filter { $0.digest == nil }.sorted { $0.full < $1.full }.compactMap { name in
+        return Set(followed).filter { $0.digest == nil }.sorted { $0.fullName < $1.fullName }.compactMap {
+            name in
             do { try access.keep(for: name) } catch {
                 return
-                    "warning: cannot save the login for updates of \(name.familiar): "
+                    "warning: cannot save the login for updates of \(name.shortName): "
                     + "\(CommandError(error).what)"
             }
             guard TagProbe.ask(for: name, paths) == .refused else { return nil }
             return
-                "warning: updates of \(name.familiar) will fail because its registry requires a login: "
-                + "mesh image pull --login USER \(name.familiar)"
+                "warning: updates of \(name.shortName) will fail because its registry requires a login: "
+                + "mesh image pull --login USER \(name.shortName)"
         }
     }
 

@@ -15,7 +15,7 @@ package struct AppliedNeeds {
     package init(_ applied: [AppliedWorkload], in paths: MeshPaths) throws(CommandError) {
         var specs = StoredOrders.specs(in: paths)
         for workload in applied { specs[workload.spec.workload] = workload.spec }
-        if let circle = Need.circle(among: specs.mapValues(\.needs)) {
+        if let circle = StartDependency.dependencyCycle(among: specs.mapValues(\.needs)) {
             let way = (circle + [circle[0]]).map(\.description).joined(separator: " needs ")
             throw CommandError(
                 "dependency cycle: \(way)", fix: "remove one of these dependencies",
@@ -25,13 +25,13 @@ package struct AppliedNeeds {
             for need in spec.needs {
                 guard let other = specs[need.workload] else {
                     notes.append(
-                        "\(spec.source): note: \(spec.workload) waits \(need.wording), "
+                        "\(spec.source): note: \(spec.workload) waits \(need.waitingPhrase), "
                             + "which is not defined in these files or in any applied earlier")
                     continue
                 }
                 if need.condition == .healthy, !other.isOutline, other.health == nil, other.checks.isEmpty,
                     !applied.contains(where: {
-                        $0.spec.workload == need.workload && $0.configuration.isChecked
+                        $0.spec.workload == need.workload && $0.configuration.hasChecks
                     }),
                     !AppliedNeeds.isUnknown(need.workload, applied, paths)
                 {
@@ -60,10 +60,10 @@ package struct AppliedNeeds {
         return ImageStore(paths: paths).image(name) == nil
     }
 
-    private static func failure(_ spec: WorkloadSpec, _ need: Need, _ why: String, _ fix: String)
+    private static func failure(_ spec: WorkloadSpec, _ need: StartDependency, _ why: String, _ fix: String)
         -> CommandError
     {
         CommandError(
-            "\(spec.source): \(spec.workload) waits \(need.wording), but \(why)", fix: fix, exitCode: 2)
+            "\(spec.source): \(spec.workload) waits \(need.waitingPhrase), but \(why)", fix: fix, exitCode: 2)
     }
 }

@@ -100,7 +100,7 @@ package struct AppliedPrograms {
         configuration.isNamed = true
         configuration.command = program.command
         configuration.restart = program.restart
-        let names = ConfigurationNames(
+        let names = NameResolutionContext(
             namespace: configuration.workload.namespace, trustDomain: TrustFiles.ownDomain(.current()))
         var settings = program.settings
         if let user = program.user { settings.append(.init(key: "user", value: user, line: 1)) }
@@ -114,12 +114,12 @@ package struct AppliedPrograms {
         workload.spec.environment = program.environment
         workload.spec.stopTimeout = program.timeout
         workload.spec.preparation = program.preparation
-        workload.notes = program.notes + configuration.httpDoubts().map { FileNote(1, $0.error) }
+        workload.notes = program.notes + configuration.httpWarnings().map { FileNote(1, $0.error) }
         return workload
     }
 
     private func set(
-        _ setting: PlannedProgram.Setting, _ names: ConfigurationNames,
+        _ setting: PlannedProgram.Setting, _ names: NameResolutionContext,
         _ configuration: inout WorkloadConfiguration
     ) throws {
         guard let key = ConfigurationKey.named(setting.key), key.form != .command, key.form != .programs,

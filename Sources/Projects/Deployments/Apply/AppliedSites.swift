@@ -28,11 +28,12 @@ package enum AppliedSites {
         var workloads = applied
         var routes: [SitePlan.Route] = []
         for (index, workload) in applied.enumerated() where !workload.spec.placement.sites.isEmpty {
-            let sites = try workload.spec.placement.sites.flatMap(\.byScheme).compactMap { site -> Site? in
+            let sites = try workload.spec.placement.sites.flatMap(\.splitByScheme).compactMap {
+                site -> Site? in
                 do { return try completed(site, of: workload, directories.paths) } catch {
                     let failure = CommandError(error)
                     try refuse(workload, "the site \(site.names[0]): \(failure.what)", fix: failure.fix)
-                    return site.isGuarded ? site.closed : nil
+                    return site.hasAccessControl ? site.denyingAllClients : nil
                 }
             }
             workloads[index].spec.placement.sites = sites
@@ -45,11 +46,13 @@ package enum AppliedSites {
         guard !routes.isEmpty else { return workloads }
         let standing: [SitePlan.Route] = try runner.map { try SitePlan.standing($0).routes } ?? []
         try refuseConflicts(&routes, with: standing.filter { !removed.contains($0.workload) }, &workloads)
-        for call in routes.filter({ !$0.site.isClosed }).flatMap({ [$0.call, $0.login].compactMap { $0 } }) {
+        for call in routes.filter({ !$0.site.deniesAllClients }).flatMap({
+            [$0.call, $0.login].compactMap { $0 }
+        }) {
             guard let index = workloads.firstIndex(where: { $0.spec.workload == call.target }),
                 let port = call.port
             else { continue }
-            workloads[index].configuration.accept(
+            workloads[index].configuration.allowCalls(
                 .sites, for: [Publication(port: ServicePort(port, .tcp), target: port)])
         }
         return workloads
@@ -76,7 +79,7 @@ package enum AppliedSites {
             if !names.contains(conflict.other) {
                 workloads[index].spec.placement.sites = workloads[index].spec.placement.sites.compactMap {
                     site in
-                    site != conflict.site ? site : site.isGuarded ? site.closed : nil
+                    site != conflict.site ? site : site.hasAccessControl ? site.denyingAllClients : nil
                 }
             }
         }
@@ -185,7 +188,8 @@ package enum AppliedSites {
     )
         throws
     {
-        for bypass in workloads.flatMap({ $0.spec.siteBypasses(among: $0.configuration.publish) }) {
+        for bypass in workloads.flatMap({ $0.spec.accessControlBypassErrors(among: $0.configuration.publish) }
+        ) {
             Notices.send("note: \(bypass)\n")
         }
         let names = Set(workloads.filter { !$0.spec.placement.sites.isEmpty }.map(\.spec.workload))

@@ -26,7 +26,7 @@ enum ClaimChecks {
             for line in workload.configuration.publish {
                 guard
                     let site = others.first(where: {
-                        $0.isWanted && $0.placement.siteTime(at: line.port) != nil
+                        $0.isWanted && $0.placement.siteClaimTime(at: line.port) != nil
                     }),
                     own?.isWanted != true || !publishes(name, line.port, runner.paths)
                 else { continue }
@@ -34,7 +34,7 @@ enum ClaimChecks {
                     "\(name): port \(line.port) serves the site \(site.placement.sites.first.map { $0.names[0] + " " } ?? "")of \(site.workload); nothing was changed",
                     fix: "use a site instead of the port, or publish another port", exitCode: 2)
             }
-            for site in workload.spec.placement.sites where !site.isClosed {
+            for site in workload.spec.placement.sites where !site.deniesAllClients {
                 for address in site.names {
                     let key: UInt64 = site.claim(as: address).key
                     guard
@@ -53,6 +53,6 @@ enum ClaimChecks {
 
     private static func publishes(_ name: WorkloadName, _ port: ServicePort, _ paths: MeshPaths) -> Bool {
         guard let spec = StoredOrders.spec(of: name, in: paths) else { return false }
-        return (spec.published + (spec.typedWithoutPeers?.publish ?? [])).contains { $0.port == port }
+        return (spec.published + (spec.configurationWithoutPeers?.publish ?? [])).contains { $0.port == port }
     }
 }

@@ -90,7 +90,7 @@ package struct ComposeNeeds {
                 }
                 do throws(CommandError) { try store.follow(digest, as: name) } catch {
                     Notices.send(
-                        "mesh: cannot fetch the deployed image of \(name.familiar), "
+                        "mesh: cannot fetch the deployed image of \(name.shortName), "
                             + "so a different version may replace it: \(error.what)\n"
                     )
                 }
@@ -104,8 +104,8 @@ package struct ComposeNeeds {
         if pulling == .never {
             guard store.image(name) == nil else { return }
             throw CommandError(
-                "the image \(name.familiar) is not on this host, and pull_policy: never prevents pulling it",
-                fix: "mesh image pull \(name.familiar), or mesh image import FILE")
+                "the image \(name.shortName) is not on this host, and pull_policy: never prevents pulling it",
+                fix: "mesh image pull \(name.shortName), or mesh image import FILE")
         }
         if isFresh || pulling == .always {
             do throws(CommandError) { _ = try store.bring(ImageSource(of: name), as: name) } catch {

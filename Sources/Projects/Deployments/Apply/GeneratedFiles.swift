@@ -19,7 +19,7 @@ package struct GeneratedFiles {
     package init(_ workloads: [AppliedWorkload], manifests: AppliedManifests?) {
         for workload in workloads {
             for file in workload.compose?.files ?? [] {
-                managed[workload.spec.title(ofVolume: file.name)] = file
+                managed[workload.spec.qualifiedName(ofVolume: file.name)] = file
             }
         }
         for file in manifests?.plan.files ?? [] {
@@ -30,13 +30,13 @@ package struct GeneratedFiles {
 
     /// Returns the files of a generated volume. Empty for a compose secret or config that is too large to embed in an order, or
     /// that this user won't be able to read.
-    package mutating func files(of volume: String) throws -> [CarriedFile] {
+    package mutating func files(of volume: String) throws -> [EmbeddedFile] {
         guard let file = managed[volume] else {
             let sorted: [(key: String, value: [UInt8])] = (ofManifests[volume] ?? [:]).sorted {
                 $0.key.split(separator: "/").lexicographicallyPrecedes($1.key.split(separator: "/"))
             }
             return sorted.map {
-                CarriedFile(name: $0.key, mode: 0o444, user: geteuid(), group: getegid(), content: $0.value)
+                EmbeddedFile(name: $0.key, mode: 0o444, user: geteuid(), group: getegid(), content: $0.value)
             }
         }
         let content: [UInt8] = try ComposeNeeds.content(of: file)
@@ -47,7 +47,7 @@ package struct GeneratedFiles {
             return []
         }
         return [
-            CarriedFile(name: file.name, mode: file.mode & 0o777, user: user, group: group, content: content)
+            EmbeddedFile(name: file.name, mode: file.mode & 0o777, user: user, group: group, content: content)
         ]
     }
 

@@ -47,7 +47,7 @@ package enum GrantedFiles {
     /// Removes this host's copies of the secrets that `specs` used and that no other spec uses.
     package static func removeSecrets(of specs: [WorkloadSpec], in paths: MeshPaths) {
         func places(_ spec: WorkloadSpec) -> [String] {
-            (spec.typedWithoutPeers?.images ?? []).flatMap(\.volumes).compactMap { volume in
+            (spec.configurationWithoutPeers?.images ?? []).flatMap(\.volumes).compactMap { volume in
                 guard case .named(let name) = volume.source, name.hasPrefix("secrets."), volume.isReadOnly
                 else { return nil }
                 return paths.volumeDirectory(name, of: spec.workload.namespace)

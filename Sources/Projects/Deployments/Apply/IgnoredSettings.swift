@@ -70,7 +70,7 @@ package enum IgnoredSettings {
         if data.takesOver, let mount = workload.spec.mounts.first(where: { $0.role == .local }) {
             return [
                 ConfigurationError(
-                    "\(name): takeover has no effect with \(mount.wording), which never leaves its host",
+                    "\(name): takeover has no effect with \(mount.displayName), which never leaves its host",
                     fix: "write copies: 2 instead of takeover")
             ]
         }
@@ -91,7 +91,9 @@ package enum IgnoredSettings {
         for hosts in [DomainHosts(own: runner), DomainHosts.ofVolumes(paths)].compactMap({ $0 }) {
             let works = (try? hosts.placed().works) ?? []
             let workloads = works.compactMap { work -> AppliedWorkload? in
-                guard let spec = (try? hosts.order(of: work.workload))?.spec, let typed = spec.typed else {
+                guard let spec = (try? hosts.order(of: work.workload))?.spec,
+                    let typed = spec.decodedConfiguration
+                else {
                     return nil
                 }
                 return AppliedWorkload(

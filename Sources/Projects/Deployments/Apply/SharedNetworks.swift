@@ -24,7 +24,7 @@ package struct SharedNetworks {
         others = specs.values.filter { spec in
             spec.workload.namespace != plan.namespace
                 && spec.networks.contains { theirs in
-                    own[theirs.network]?.contains(where: theirs.meets) == true
+                    own[theirs.network]?.contains(where: theirs.sharesNetwork) == true
                 }
         }.sorted { $0.workload < $1.workload }
         let links = NetworkLinks(others)
@@ -35,7 +35,8 @@ package struct SharedNetworks {
             var configuration = workloads[index].configuration
             let networks = workloads[index].networks
             SharedNetworks.admitRuns(to: &configuration, networks, dormant)
-            let known = others.isEmpty ? [] : specs[configuration.workload]?.typed?.accepts ?? []
+            let known =
+                others.isEmpty ? [] : specs[configuration.workload]?.decodedConfiguration?.accepts ?? []
             let callers: [(WorkloadName, String)]
             do { callers = try links.link(&configuration, in: networks) } catch { throw error.error(paths) }
             for (caller, network) in callers {

@@ -20,7 +20,7 @@ struct Buildah {
                 fix: "as root: apt install buildah; or build the image elsewhere and set image:")
         }
         (self.paths, directory) = (
-            paths, "\(paths.state)/builds/\(getpid())-\(MonotonicTime.awakeMilliseconds())"
+            paths, "\(paths.state)/builds/\(getpid())-\(MonotonicTime.millisecondsExcludingSuspend())"
         )
         // Remove the directories of interrupted builds, which may contain a secret and a whole image.
         for name in FileBytes.names(in: paths.state + "/builds") {
@@ -96,16 +96,16 @@ struct Buildah {
         let pushed = try run(["push", "--format", "v2s2", tag(name), "dir:\(directory)/image"])
         guard pushed.hasSucceeded else {
             throw CommandError(
-                "cannot import the built image \(name.familiar): "
+                "cannot import the built image \(name.shortName): "
                     + "\(ImageToolErrors.lastOutput(pushed.errorOutput))",
                 fix: "check free disk space")
         }
-        return ImageSource(reference: "dir:\(directory)/image", title: name.familiar)
+        return ImageSource(reference: "dir:\(directory)/image", title: name.shortName)
     }
 
     /// Returns a tag that is unique to this state directory, because several state directories may share one buildah store.
     private func tag(_ name: ImageName) -> String {
-        "localhost/mesh-build:" + SHA256.hash(Array("\(paths.state) \(name.full)".utf8)).prefix(8).hex
+        "localhost/mesh-build:" + SHA256.hash(Array("\(paths.state) \(name.fullName)".utf8)).prefix(8).hex
     }
 
     private func id(of name: ImageName) throws(CommandError) -> String? {

@@ -50,7 +50,7 @@ struct ImageBuilds {
         let dockerfile = bytes.map { Dockerfile($0, arguments: order.arguments) }
         let bases = try bases(of: order, dockerfile, building: name)
         let buildah = try Buildah(
-            in: store.paths, local: Set(bases.values.map(\.name).filter(\.isLocal).map(\.registry)))
+            in: store.paths, local: Set(bases.values.map(\.name).filter(\.hasLocalRegistry).map(\.registry)))
         defer { buildah.end() }
         var options = try options(of: order, bases, buildah)
         if let dockerfile {
@@ -61,7 +61,7 @@ struct ImageBuilds {
         } else if let file = order.dockerfile {
             options += ["--file", file]
         }
-        Notices.send("mesh: building \(name.familiar)\n")
+        Notices.send("mesh: building \(name.shortName)\n")
         let built = try buildah.build(order.context, options, as: name)
         guard built.hasSucceeded else {
             let said =
@@ -142,11 +142,11 @@ struct ImageBuilds {
         for (word, base) in bases {
             if let image = base.image {
                 contexts[word] = "container-image://" + (try buildah.take(image))
-            } else if try !buildah.has(base.name.familiar) {
+            } else if try !buildah.has(base.name.shortName) {
                 // Use the fully qualified name, because the host's aliases map some short names to registries other than Docker's.
                 contexts[word] = "docker-image://" + base.name.reference
             } else if order.images[word] != nil {
-                contexts[word] = "docker-image://" + base.name.familiar
+                contexts[word] = "docker-image://" + base.name.shortName
             }
         }
         for (name, place) in contexts.sorted(by: { $0.key < $1.key }) {

@@ -81,7 +81,7 @@ package struct KnownProjects {
         }
         let used = Set(specs.keys).union(states).union(try volumes().map { String($0.prefix { $0 != "/" }) })
         let recorded: [String: ProjectIdentity] = identities()
-        return used.union(recorded.keys).filter(WorkloadName.isLabel).sorted().map { namespace in
+        return used.union(recorded.keys).filter(WorkloadName.isDNSLabel).sorted().map { namespace in
             var project = KnownProject(
                 namespace: namespace, specs: specs[namespace] ?? [], recorded: recorded[namespace])
             project.isInUse = used.contains(namespace)
@@ -99,7 +99,8 @@ package struct KnownProjects {
 
     private func identities() -> [String: ProjectIdentity] {
         var found: [String: ProjectIdentity] = [:]
-        for namespace in FileBytes.names(in: paths.composeDirectory) where WorkloadName.isLabel(namespace) {
+        for namespace in FileBytes.names(in: paths.composeDirectory) where WorkloadName.isDNSLabel(namespace)
+        {
             found[namespace] = FileBytes.read(paths.projectIdentityFile(namespace)).flatMap {
                 try? ProjectIdentity(CBOR(canonical: $0))
             }
@@ -161,7 +162,7 @@ extension KnownProject {
 
     package init(_ item: CBOR) throws(CBORError) {
         let fields = try CBORFields(array: item, of: "known project", atLeast: 4)
-        try self.init(ProjectIdentity(fields.item(0)), fields.choice(1))
+        try self.init(ProjectIdentity(fields.item(0)), fields.enumCase(1))
         (isInUse, isEjected) = (fields.isTrue(2), fields.isTrue(3))
     }
 }

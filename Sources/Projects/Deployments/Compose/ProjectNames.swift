@@ -67,7 +67,7 @@ package struct ProjectNames {
         let bare: String = InstanceName(text).workload
         let label: String = ProgramName.label(bare)
         guard let services else {
-            return bare == namespace || FileStatus(text) != nil || !WorkloadName.isLabel(bare)
+            return bare == namespace || FileStatus(text) != nil || !WorkloadName.isDNSLabel(bare)
                 ? nil : "\(namespace)/\(text)"
         }
         // Also check the stored deployment orders, because a service that was removed from the file may still be running.

@@ -132,7 +132,9 @@ package struct ProjectOutline {
                 var service = Service(
                     name: applied.name, workload: name, program: label == name.name ? nil : label)
                 (service.isActive, service.isOrphan) = (isChosenByName, source != nil)
-                (service.needs, service.image) = (spec.needs.map(\.workload), spec.typed?.image.name ?? "")
+                (service.needs, service.image) = (
+                    spec.needs.map(\.workload), spec.decodedConfiguration?.image.name ?? ""
+                )
                 (service.hasReplicas, service.containerName) = (
                     spec.placement.count != .number(0), applied.containerName
                 )

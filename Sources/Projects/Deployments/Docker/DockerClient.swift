@@ -42,8 +42,8 @@ package struct DockerClient {
 
     /// Returns a closure that reports whether a request to the engine has timed out. The default leaves time to type a sudo password.
     private static func timeout(seconds: Int = 60) -> () -> Bool {
-        let deadline: Int = MonotonicTime.awakeMilliseconds() + seconds * 1_000
-        return { MonotonicTime.awakeMilliseconds() > deadline }
+        let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + seconds * 1_000
+        return { MonotonicTime.millisecondsExcludingSuspend() > deadline }
     }
 
     /// Returns the output of `docker image inspect`: JSON null if the engine lacks the image or isn't running, and nil on a timeout.
@@ -120,7 +120,7 @@ package struct DockerClient {
         throws -> StoredImage
     {
         try store.paths.makeImageDirectories()
-        let path = "\(store.paths.comingImagesDirectory)/\(getpid()).docker"
+        let path = "\(store.paths.incomingImagesDirectory)/\(getpid()).docker"
         let file: Int32 = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
         guard file >= 0 else { throw WriteFailure.unwritable(path) }
         defer {

@@ -36,7 +36,7 @@ package struct DockerImage {
         throws(CommandError)
     {
         var layout = "\(paths.imageLayoutsDirectory)/\(image.hash)"
-        let converted = "\(paths.comingImagesDirectory)/\(getpid()).gzip"
+        let converted = "\(paths.incomingImagesDirectory)/\(getpid()).gzip"
         defer {
             for path in [converted] + FileBytes.names(in: scratch).map({ "\(scratch)/\($0)" }) {
                 _ = try? removeTree(path)

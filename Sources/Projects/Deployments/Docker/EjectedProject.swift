@@ -166,7 +166,7 @@ package struct EjectedProject {
         let program: String =
             service.configuration.workload == name ? "" : service.configuration.workload.name
         return StoredOrders.spec(of: name, in: paths)?.mounts.filter {
-            $0.isRedirected && $0.program == program
+            $0.isBackedByImplicitVolume && $0.program == program
         } ?? []
     }
 
@@ -277,7 +277,7 @@ package struct EjectedProject {
         let built = plan.project.builtImageNames(of: service.service)
         let image = DockerImage(
             name: name, digest: StoredOrders.spec(of: workload, in: paths)?.images[name],
-            tags: built.isEmpty ? [name.familiar] : built)
+            tags: built.isEmpty ? [name.shortName] : built)
         // Don't export an image that is referenced by digest, because docker can get such an image only from a registry.
         guard name.digest == nil else { return image }
         guard let index = images.firstIndex(where: { $0.name == name }) else {
@@ -290,7 +290,7 @@ package struct EjectedProject {
             image.digest.flatMap { ImageStore(paths: paths).image(name, digest: $0)?.arrived } ?? 0
         }
         let note: String =
-            "the services run different images of the name \(name.familiar), and docker gets the latest for all"
+            "the services run different images of the name \(name.shortName), and docker gets the latest for all"
         if images[index].digest != nil, !notes.contains(note) { notes.append(note) }
         if arrival(image) > arrival(images[index]) {
             images[index] = DockerImage(name: name, digest: image.digest, tags: images[index].tags)

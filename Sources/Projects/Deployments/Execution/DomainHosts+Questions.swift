@@ -19,14 +19,15 @@ extension DomainHosts {
 
     /// Returns whether this host's view of the domain is complete enough to include any workload that the domain runs.
     func knowsDomain() throws(CommandError) -> Bool {
-        let begin: Int = MonotonicTime.awakeMilliseconds()
+        let begin: Int = MonotonicTime.millisecondsExcludingSuspend()
         return try runner.wait(recheck: RunnerClient.clockRecheck) { () throws(CommandError) -> Bool? in
             let all: [Host] = try all()
             if try placed().isHeard, all.count > 1 { return all.isMajorityAlive }
             let others: [KnownHost] = ((try? NodeQuery.hosts(runner.paths)) ?? []).filter { !$0.isOwn }
             guard others.contains(where: \.isHere) else { return false }
             // Other hosts are up. If they still haven't appeared after the timeout, assume that they don't take part in scheduling.
-            return MonotonicTime.awakeMilliseconds() - begin > DomainHosts.meetingMilliseconds ? true : nil
+            return MonotonicTime.millisecondsExcludingSuspend() - begin > DomainHosts.meetingMilliseconds
+                ? true : nil
         }
     }
 
@@ -61,7 +62,7 @@ extension PathOwners {
     /// Queries each other host for which of the paths exist there.
     init(of asked: [String], _ domain: DomainHosts) throws(CommandError) {
         self.init()
-        let deadline: Int = MonotonicTime.awakeMilliseconds() + PathOwners.timeoutMilliseconds
+        let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + PathOwners.timeoutMilliseconds
         let here: String = try domain.placed().host
         for host in try domain.all() where host.hostStatus.host != here {
             let name: String = host.hostStatus.host
@@ -87,7 +88,7 @@ extension PathOwners {
                 return found
             }
             usleep(300_000)
-        } while MonotonicTime.awakeMilliseconds() < deadline
+        } while MonotonicTime.millisecondsExcludingSuspend() < deadline
         return nil
     }
 }

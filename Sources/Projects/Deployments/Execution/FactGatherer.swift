@@ -24,7 +24,7 @@ struct FactGatherer {
     private let runner: RunnerClient?
     private let domain: DomainHosts?
     /// The deadline shared by all waits to see whether a newly started program keeps running.
-    private let startDeadline: Int = MonotonicTime.awakeMilliseconds() + 10_000
+    private let startDeadline: Int = MonotonicTime.millisecondsExcludingSuspend() + 10_000
     /// The archives of directories, by their digests.
     private(set) var archives: [String: [UInt8]] = [:]
     private var paths: MeshPaths { directories.paths }
@@ -127,10 +127,10 @@ struct FactGatherer {
         case .file(let path, let confinement):
             // Skip the confinement for a received file that isn't installed yet, because it can't escape a bind mount of this host.
             let place: String = location(of: path)
-            let file: CarriedFile? = CarriedFile(
+            let file: EmbeddedFile? = EmbeddedFile(
                 at: place, confinement: place == path ? confinement : nil, paths)
             return .files(file.map { [$0] } ?? [])
-        case .storedVolume(let title): return .files(CarriedFile.all(ofVolume: title, paths))
+        case .storedVolume(let title): return .files(EmbeddedFile.all(ofVolume: title, paths))
         case .generatedVolume(let title): return .files(try source?.generatedFiles(of: title) ?? [])
         case .hasVolume(let title): return .flag(FileStatus(ManagedVolume(title, in: paths).directory) != nil)
         case .bindDirectory(let title): return .text(ManagedVolume(title, in: paths).linkTarget)

@@ -37,13 +37,13 @@ package struct GatewayWait {
     }
 
     private func failureElsewhere(of spec: WorkloadSpec) throws(CommandError) -> DomainHosts.Outcome? {
-        let begin = MonotonicTime.awakeMilliseconds()
+        let begin = MonotonicTime.millisecondsExcludingSuspend()
         let own = try hosts.placed().host
         var refusedSince: Int?
         var failure: DomainHosts.Outcome?
         try hosts.runner.wait(deadline: nil, recheck: RunnerClient.clockRecheck) { () throws(CommandError) in
             let all = try hosts.all()
-            let now = MonotonicTime.awakeMilliseconds()
+            let now = MonotonicTime.millisecondsExcludingSuspend()
             let waiting = all.filter { $0.isAlive && $0.hostStatus.host != own }.lazy.compactMap { host in
                 host.hostStatus.details.ports.flatMap { state(of: spec, in: $0, on: host.hostStatus.host) }
                     .map {
@@ -75,13 +75,13 @@ package struct GatewayWait {
     }
 
     private func failureHere(of spec: WorkloadSpec) throws(CommandError) -> DomainHosts.Outcome? {
-        let begin = MonotonicTime.awakeMilliseconds()
+        let begin = MonotonicTime.millisecondsExcludingSuspend()
         var refusedSince = begin
         var failure: DomainHosts.Outcome?
         try hosts.runner.wait(deadline: nil, recheck: RunnerClient.sidecarRecheck) {
             () throws(CommandError) in
             let rows = try hosts.runner.list()
-            let now = MonotonicTime.awakeMilliseconds()
+            let now = MonotonicTime.millisecondsExcludingSuspend()
             let gateway = rows.first { $0.workload == .gateway }
             guard let waiting = state(of: spec, in: published(by: gateway), on: "this host") else {
                 return true
@@ -110,7 +110,7 @@ package struct GatewayWait {
 
     /// Waits until the ports of stopped workloads are free for reuse.
     package func untilClosed(_ names: [WorkloadName]) throws(CommandError) {
-        let deadline = MonotonicTime.awakeMilliseconds() + 2 * GatewayWait.retryMilliseconds
+        let deadline = MonotonicTime.millisecondsExcludingSuspend() + 2 * GatewayWait.retryMilliseconds
         try hosts.runner.wait(deadline: deadline, recheck: RunnerClient.sidecarRecheck) {
             () throws(CommandError) in
             guard let gateway = try hosts.runner.list().first(where: { $0.workload == .gateway }) else {
@@ -141,7 +141,7 @@ package struct GatewayWait {
 
     /// Returns the state of the spec's first port that isn't open, or nil if all are open.
     private func state(of spec: WorkloadSpec, in ports: [GatewayPort], on host: String) -> Port? {
-        spec.gatewayLines.lazy.compactMap { state(of: $0, in: ports, on: host) }.first
+        spec.gatewayPublications.lazy.compactMap { state(of: $0, in: ports, on: host) }.first
     }
 
     private func state(of line: Publication, in ports: [GatewayPort], on host: String) -> Port? {
@@ -156,7 +156,7 @@ package struct GatewayWait {
             return .refused(
                 "\(what): it is in use by \(holder)", fix: "publish another port, or mesh rm \(holder)")
         }
-        guard port.line.hasSocket(of: line), port.line.target == line.target, let code = port.result else {
+        guard port.line.sharesSocket(of: line), port.line.target == line.target, let code = port.result else {
             return .underWay
         }
         let failure = PortFailure(code)

@@ -32,7 +32,8 @@ enum InstanceRestart {
     {
         let spec = StoredOrders.spec(of: before.workload, in: runner.paths)
         let deadline =
-            MonotonicTime.awakeMilliseconds() + Int(clamping: spec?.stopTimeout.milliseconds ?? 0) + 60_000
+            MonotonicTime.millisecondsExcludingSuspend() + Int(clamping: spec?.stopTimeout.milliseconds ?? 0)
+            + 60_000
         var failure: String? = "did not restart"
         try runner.wait(deadline: deadline, recheck: RunnerClient.sidecarRecheck) { () throws(CommandError) in
             guard let now = try runner.list().first(where: { $0.slot == before.slot }) else { return true }

@@ -24,8 +24,8 @@ extension OneOffRuns {
             try domain.all().filter(\.isAlive).map(\.hostStatus).filter {
                 $0.host != here && $0.details.generation >= HostStatus.Details.runsGeneration
             }.map(\.host))
-        let deadline: Int = MonotonicTime.awakeMilliseconds() + OneOffRuns.timeoutMilliseconds
-        while !silentHosts.isEmpty, MonotonicTime.awakeMilliseconds() < deadline {
+        let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + OneOffRuns.timeoutMilliseconds
+        while !silentHosts.isEmpty, MonotonicTime.millisecondsExcludingSuspend() < deadline {
             let calls = try HostCalls(silentHosts.sorted(), paths)
             for (host, answer) in calls.answers(to: { _ in RunRecords.query(about: namespace) }) {
                 silentHosts.remove(host)

@@ -35,7 +35,7 @@ package struct PlanExecutor {
     private static let statusMilliseconds: Int = 3_000
 
     package var outcomes = ManagedOutcomes()
-    /// The deadline for all waits for services, in `MonotonicTime.awakeMilliseconds`.
+    /// The deadline for all waits for services, in `MonotonicTime.millisecondsExcludingSuspend`.
     package var deadline: Int?
     /// The plan that was executed most recently.
     package private(set) var plan: ChangePlan?
@@ -55,7 +55,7 @@ package struct PlanExecutor {
 
     /// Plans a command without running it.
     package mutating func preview(_ intent: Intent) throws -> ChangePlan {
-        let deadline: Int = MonotonicTime.awakeMilliseconds() + PlanExecutor.statusMilliseconds
+        let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + PlanExecutor.statusMilliseconds
         var gatherer = try FactGatherer(directories, source: source)
         var facts: DomainFacts = try gatherer.facts(for: intent)
         while true {
@@ -66,7 +66,7 @@ package struct PlanExecutor {
             case .needs(let questions):
                 for question in questions { facts.answers[question] = try gatherer.answer(question) }
             case .refusal(let refusal):
-                guard refusal.mayPassSoon, MonotonicTime.awakeMilliseconds() < deadline else {
+                guard refusal.mayPassSoon, MonotonicTime.millisecondsExcludingSuspend() < deadline else {
                     throw refusal.error(directories.paths)
                 }
                 usleep(UInt32(RunnerClient.clockRecheck) * 1_000)
@@ -192,7 +192,7 @@ package struct PlanExecutor {
         return .done
     }
 
-    private mutating func wait(for need: Need, in scope: OrderScope) throws {
+    private mutating func wait(for need: StartDependency, in scope: OrderScope) throws {
         guard let reason = try hosts(of: scope).wait(for: need) else { return }
         outcomes.fail(
             need.workload, "is a dependency, and waiting \(reason) cannot succeed",

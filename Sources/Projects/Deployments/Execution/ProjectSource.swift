@@ -9,7 +9,7 @@ package protocol ProjectSource: AnyObject {
     func perform(_ operation: ProjectOperation, _ outcomes: inout ManagedOutcomes) throws
 
     /// The files that `writeFiles` would put into a volume, which is given as `NAMESPACE/NAME`.
-    func generatedFiles(of volume: String) throws -> [CarriedFile]
+    func generatedFiles(of volume: String) throws -> [EmbeddedFile]
 
     /// Returns the path from which the content of `path` can currently be read. The two differ for received files that aren't
     /// installed yet.

@@ -78,7 +78,7 @@ package struct AppliedMounts {
         // Record writable host-role mounts explicitly, because other hosts can't tell that a path is a socket or device here, and
         // would treat it as data.
         workload.spec.mounts = mounts.filter { mount in
-            mount.isStated || mount.role == .project
+            mount.needsExplicitRole || mount.role == .project
                 || mount.role == .host && !mount.isReadOnly
                     && !MountRoles.isOfHost(mount.path ?? "/", isReadOnly: false)
         }
@@ -87,7 +87,7 @@ package struct AppliedMounts {
             placement.count == .number(1) && placement.range == nil
             && !placement.data.exceptions.shared.isEmpty
             && mounts.contains { $0.role == .shared && !$0.isReadOnly }
-        if isSingleWriter || mounts.contains(where: \.isFixed) { placement.isExclusive = true }
+        if isSingleWriter || mounts.contains(where: \.pinsWorkloadToHost) { placement.isExclusive = true }
         if !mounts.contains(where: { $0.role == .data || $0.role == .pinned }) {
             for key in workload.compose?.inheritedKeys ?? [] {
                 switch key {

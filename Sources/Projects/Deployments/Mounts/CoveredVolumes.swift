@@ -11,13 +11,13 @@ package enum CoveredVolumes {
         workloads.flatMap { workload -> [String] in
             let mounts: [Volume] = workload.configuration.images.flatMap(\.volumes)
             guard !mounts.isEmpty, let former = StoredOrders.spec(of: workload.spec.workload, in: paths),
-                let before = former.typedWithoutPeers, mounts != before.images.flatMap(\.volumes)
+                let before = former.configurationWithoutPeers, mounts != before.images.flatMap(\.volumes)
             else { return [] }
             let shared: [String] = workload.compose?.imageVolumes.map(\.target) ?? []
             // Don't warn if the same volume is now mounted explicitly by name, because its data stays visible.
             var unstated: WorkloadSpec = former
             unstated.mounts = former.mounts.filter { mount in
-                !mount.isRedirected
+                !mount.isBackedByImplicitVolume
                     || mounts.contains { $0.target == mount.target && $0.source == .named(mount.volume) }
             }
             return UnnamedMount.all(of: before, unstated, paths).compactMap { mount in

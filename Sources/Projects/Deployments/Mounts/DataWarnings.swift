@@ -43,7 +43,7 @@ package struct DataWarnings {
     package func missingExternalVolumes(of workload: AppliedWorkload, in project: ComposeProject)
         -> [ConfigurationError]
     {
-        project.namedVolumes.filter(\.isExternal).map { workload.spec.title(ofVolume: $0.meshName) }
+        project.namedVolumes.filter(\.isExternal).map { workload.spec.qualifiedName(ofVolume: $0.meshName) }
             .filter { workload.dataVolumes.contains($0) && !stored.contains($0) }.map {
                 ConfigurationError(
                     "the external volume \($0) was not found on any host, so it starts empty",
@@ -62,15 +62,15 @@ package struct DataWarnings {
             standing[name]
             ?? standing.sorted { $0.key < $1.key }.map(\.value).first {
                 $0.workload.name == name.name
-                    && $0.typedWithoutPeers?.image.name == workload.configuration.image.name
+                    && $0.configurationWithoutPeers?.image.name == workload.configuration.image.name
                     && FileStatus($0.source) == nil
             }
-        guard let former, let before = former.typedWithoutPeers?.image.volumes else { return [] }
+        guard let former, let before = former.configurationWithoutPeers?.image.volumes else { return [] }
         return workload.configuration.image.volumes.compactMap { volume in
             guard case .named(let new) = volume.source,
                 case .named(let old)? = before.first(where: { $0.target == volume.target })?.source,
                 case (let title, let formerTitle) = (
-                    workload.spec.title(ofVolume: new), former.title(ofVolume: old)
+                    workload.spec.qualifiedName(ofVolume: new), former.qualifiedName(ofVolume: old)
                 ),
                 workload.dataVolumes.contains(title), !stored.contains(title), stored.contains(formerTitle)
             else { return nil }
@@ -85,15 +85,17 @@ package struct DataWarnings {
     private var largeBinds: [String] {
         let protected: [String] = standing.values.filter(\.placement.data.isProtected).flatMap(\.volumes)
         let roots: [String] = workloads.map(\.spec).filter(\.placement.data.isProtected).flatMap { spec in
-            spec.mounts.filter { $0.role == .data && !protected.contains(spec.title(ofVolume: $0.volume)) }
-                .compactMap(\.origin?.path)
+            spec.mounts.filter {
+                $0.role == .data && !protected.contains(spec.qualifiedName(ofVolume: $0.volume))
+            }
+            .compactMap(\.origin?.path)
         }
         guard !roots.isEmpty,
             let room = [paths.volumesDirectory, paths.state].lazy.compactMap(DiskSpace.room).first
         else { return [] }
         let share: Int = DataWarnings.countingMilliseconds / Set(roots).count
         let sizes: [(path: String, bytes: Int)] = Set(roots).sorted().map {
-            ($0, DataWarnings.bytes(in: $0, until: MonotonicTime.awakeMilliseconds() + share))
+            ($0, DataWarnings.bytes(in: $0, until: MonotonicTime.millisecondsExcludingSuspend() + share))
         }
         let total: Int = sizes.reduce(0) { $0 + $1.bytes }
         guard total > max(0, room), let largest = sizes.max(by: { $0.bytes < $1.bytes }) else { return [] }
@@ -107,7 +109,7 @@ package struct DataWarnings {
     private static func bytes(in root: String, until deadline: Int) -> Int {
         var (rest, bytes): ([String], Int) = ([FilePath.resolved(root)], 0)
         var linked: Set<ino_t> = []
-        while let path = rest.popLast(), MonotonicTime.awakeMilliseconds() < deadline {
+        while let path = rest.popLast(), MonotonicTime.millisecondsExcludingSuspend() < deadline {
             var status = stat()
             guard lstat(path, &status) == 0 else { continue }
             if status.st_mode & S_IFMT == S_IFDIR {

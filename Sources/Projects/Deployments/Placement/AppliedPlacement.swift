@@ -11,7 +11,7 @@ package enum AppliedPlacement {
     /// - Parameter host: the only host that may run the workloads, or nil to allow any host that their files permit.
     package static func complete(_ workloads: [AppliedWorkload], on host: String?) throws -> [AppliedWorkload]
     {
-        guard host.map(WorkloadName.isLabel) != false else {
+        guard host.map(WorkloadName.isDNSLabel) != false else {
             throw CommandError("\(host ?? "") is not a valid host name", fix: "see mesh hosts", exitCode: 2)
         }
         return try workloads.map { applied in
@@ -23,7 +23,7 @@ package enum AppliedPlacement {
             if configuration.hasState { workload.spec.placement.endsFirst = true }
             if let host {
                 workload.spec.placement.conditions.append(
-                    PlacementSettings.Condition(label: "host", value: host, isWanted: true))
+                    PlacementSettings.HostConstraint(label: "host", value: host, isWanted: true))
             }
             workload.spec.volumes = workload.volumes
             if configuration.image.name.isEmpty {

@@ -111,7 +111,7 @@ package struct ProjectExport {
                 guard
                     let index = paths.lazy.compactMap({ path in applied.firstIndex { $0.path == path } })
                         .first,
-                    let name = spec.typedWithoutPeers.flatMap(origin.carriedName),
+                    let name = spec.configurationWithoutPeers.flatMap(origin.carriedName),
                     let content = spec.files.first(where: { $0.name == name })?.content,
                     content != applied[index].content
                 else { continue }
@@ -143,7 +143,7 @@ package struct ProjectExport {
         do throws(FileError) {
             isNew = try Directory.make(directory, parentMode: 0o755)
             try FileArchive.write(entries, into: directory)
-            guard Durable.syncDisk(of: directory) else { throw FileError(directory, call: "fsync") }
+            guard Durable.syncFileSystem(of: directory) else { throw FileError(directory, call: "fsync") }
         } catch {
             for name in Set(entries.map { $0.path.prefix { $0 != "/" } }) {
                 _ = try? removeTree("\(directory)/\(name)")

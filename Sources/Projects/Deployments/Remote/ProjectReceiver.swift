@@ -205,7 +205,7 @@ package final class ProjectReceiver {
     /// that release 0.3.0 omits.
     private func unsentMounts(of specs: [WorkloadSpec]) -> [String] {
         specs.flatMap { spec -> [String] in
-            (spec.typedWithoutPeers?.images.flatMap(\.volumes) ?? []).compactMap { volume in
+            (spec.configurationWithoutPeers?.images.flatMap(\.volumes) ?? []).compactMap { volume in
                 guard case .path(let given) = volume.source,
                     case let path = MountRoles.whole(given, in: spec.directory), path.hasPrefix(top + "/"),
                     volume.isReadOnly
@@ -277,7 +277,7 @@ package final class ProjectReceiver {
         for path in changed where FileStatus("\(staging)/\(path)", followsLink: false) != nil {
             try move(path, to: path)
         }
-        guard Durable.syncDisk(of: top) else { throw DiskSpace.failure(top) }
+        guard Durable.syncFileSystem(of: top) else { throw DiskSpace.failure(top) }
         try KeyFiles.replace(list, present.flatMap { $0.utf8 + [0] })
     }
 

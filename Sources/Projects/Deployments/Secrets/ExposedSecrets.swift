@@ -86,8 +86,8 @@ package enum ExposedSecrets {
     }
 
     private static func places(in spec: WorkloadSpec) -> [String] {
-        let typed = spec.typed
-        let programs = spec.typed?.programs ?? []
+        let typed = spec.decodedConfiguration
+        let programs = spec.decodedConfiguration?.programs ?? []
         let images: [ImageSettings] = (typed.map { [$0.image] } ?? []) + programs.map(\.image)
         let set: [String] = spec.environment + images.flatMap(\.environment) + programs.flatMap(\.environment)
         let variables: [String] = set.map { String($0.prefix { $0 != "=" }) }

@@ -31,8 +31,8 @@ struct BindOrigins {
         }
         self.standing = standing
         for (_, spec) in standing.sorted(by: { $0.key > $1.key }) {
-            for mount in spec.mounts.reversed() where mount.isRedirected {
-                dataMounts[spec.title(ofVolume: mount.volume)] = mount
+            for mount in spec.mounts.reversed() where mount.isBackedByImplicitVolume {
+                dataMounts[spec.qualifiedName(ofVolume: mount.volume)] = mount
             }
         }
     }
@@ -46,7 +46,7 @@ struct BindOrigins {
             guard home != here || view.status(of: home)?.details.lineages?[volume]?.location.isEmpty == true
             else { continue }
             let origin: String =
-                spec.mounts.first { spec.title(ofVolume: $0.volume) == volume }?.origin?.host ?? here
+                spec.mounts.first { spec.qualifiedName(ofVolume: $0.volume) == volume }?.origin?.host ?? here
             throw .invalid(
                 "\(path) would start without the data of \(volume), which is on \(home); nothing was changed",
                 fix: "run mesh volume move \(volume) \(origin), then apply the file on \(origin)")
@@ -65,12 +65,13 @@ struct BindOrigins {
         for (isReadOnly, isFilled) in [(false, true), (false, false), (true, true), (true, false)] {
             for (index, workload) in workloads.enumerated() {
                 for (number, mount) in workload.spec.mounts.enumerated()
-                where mount.isRedirected || mount.isFixed {
+                where mount.isBackedByImplicitVolume || mount.pinsWorkloadToHost {
                     guard mount.isReadOnly == isReadOnly, hasContent(mount, of: workload.spec) == isFilled
                     else { continue }
                     let key: String =
-                        mount.isFixed
-                        ? "\(workload.spec.workload) \(number)" : workload.spec.title(ofVolume: mount.volume)
+                        mount.pinsWorkloadToHost
+                        ? "\(workload.spec.workload) \(number)"
+                        : workload.spec.qualifiedName(ofVolume: mount.volume)
                     if found[key] == nil { found[key] = .some(origin(of: mount, in: workload, &homes)) }
                     workloads[index].spec.mounts[number].origin = found[key] ?? nil
                 }
@@ -110,7 +111,7 @@ struct BindOrigins {
         .Origin?
     {
         let spec: WorkloadSpec = workload.spec
-        let volume: String = spec.title(ofVolume: mount.volume)
+        let volume: String = spec.qualifiedName(ofVolume: mount.volume)
         var origin: Mount.Origin? = mount.origin
         if let former = formerMount(like: mount, in: spec) {
             return former.origin?.host == here
@@ -125,7 +126,7 @@ struct BindOrigins {
                 } : former.origin
         }
         // The volume still exists although its deployment orders were removed, so its origin is the host that reports its location.
-        if mount.isRedirected, isStored([volume]) {
+        if mount.isBackedByImplicitVolume, isStored([volume]) {
             let holder = view.hosts.map(\.hostStatus).first {
                 $0.details.lineages?[volume]?.location.isEmpty == false
             }
@@ -148,23 +149,23 @@ struct BindOrigins {
                     $0.isWithin(path: spec.directory)
                         || !isNamed && (draft.exists($0) || isNowhere($0))
                 } ?? false
-            origin?.isOptional = mount.isRedirected && isKnown && !hasContent(mount, of: spec)
+            origin?.isOptional = mount.isBackedByImplicitVolume && isKnown && !hasContent(mount, of: spec)
             return origin
         }
         origin?.host = host
         let free: Bool = homes.hosts(of: group.volumes) == nil && !isStored(group.volumes)
-        homes.note(mount.isRedirected ? [volume] : free ? group.volumes : [], on: host)
+        homes.note(mount.isBackedByImplicitVolume ? [volume] : free ? group.volumes : [], on: host)
         return origin
     }
 
     /// Returns a currently deployed mount of the same data, if any.
     private func formerMount(like mount: Mount, in spec: WorkloadSpec) -> Mount? {
-        guard mount.isRedirected else {
+        guard mount.isBackedByImplicitVolume else {
             return standing[spec.workload]?.mounts.first {
-                $0.isFixed && $0.target == mount.target && $0.program == mount.program
+                $0.pinsWorkloadToHost && $0.target == mount.target && $0.program == mount.program
             }
         }
-        return dataMounts[spec.title(ofVolume: mount.volume)]
+        return dataMounts[spec.qualifiedName(ofVolume: mount.volume)]
     }
 
     private func isStored(_ volumes: [String]) -> Bool {
@@ -177,10 +178,13 @@ struct BindOrigins {
     private func runningHost(of mount: Mount, in spec: WorkloadSpec) -> String? {
         guard let former = standing[spec.workload],
             !former.mounts.contains(where: {
-                $0.isRedirected && $0.target == mount.target && $0.source == mount.source && !mount.isFixed
+                $0.isBackedByImplicitVolume && $0.target == mount.target && $0.source == mount.source
+                    && !mount.pinsWorkloadToHost
             }),
-            let image = former.typedWithoutPeers?.programImages.first(where: { $0.program == mount.program })?
-                .image
+            let image = former.configurationWithoutPeers?.programImages.first(where: {
+                $0.program == mount.program
+            })?
+            .image
         else { return nil }
         switch (mount.source, image.volumes.first { $0.target == mount.target }?.source) {
         case (.image, nil), (.named, .named?): break

@@ -25,7 +25,7 @@ struct EditDelivery {
         var seen: Set<String> = []
         for spec in specs {
             for mount in spec.mounts where mount.role == .data {
-                let volume: String = spec.title(ofVolume: mount.volume)
+                let volume: String = spec.qualifiedName(ofVolume: mount.volume)
                 guard let directory = directory(of: mount, checkout: checkout(spec)),
                     seen.insert(volume).inserted,
                     isElsewhere(volume, than: directory, home: spec.placement.home),

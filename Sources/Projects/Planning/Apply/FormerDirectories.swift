@@ -16,10 +16,10 @@ struct FormerDirectories {
 
     func settle(_ workloads: inout [AppliedWorkload]) {
         let ordered = Set(
-            draft.facts.specs.flatMap { spec in spec.mounts.map { spec.title(ofVolume: $0.volume) } })
+            draft.facts.specs.flatMap { spec in spec.mounts.map { spec.qualifiedName(ofVolume: $0.volume) } })
         for (index, workload) in workloads.enumerated() {
-            for (number, mount) in workload.spec.mounts.enumerated() where mount.isRedirected {
-                let volume: String = workload.spec.title(ofVolume: mount.volume)
+            for (number, mount) in workload.spec.mounts.enumerated() where mount.isBackedByImplicitVolume {
+                let volume: String = workload.spec.qualifiedName(ofVolume: mount.volume)
                 guard let path = mount.origin?.path, !path.isEmpty,
                     let former = draft.text(.bindDirectory(volume)), former != path,
                     draft.exists(former), draft.text(.realPath(former)) != draft.text(.realPath(path))

@@ -28,7 +28,7 @@ struct InstanceAddressChoice {
     {
         let hosts: [ViewedHost] = scope == .domain ? draft.facts.domain?.view.hosts ?? [] : []
         let name: WorkloadName = workload.spec.workload
-        let isSeveral: Bool = workload.spec.placement.mayHaveSeveral && !workload.spec.schedule.isSet
+        let isSeveral: Bool = workload.spec.placement.mayHaveSeveralInstances && !workload.spec.schedule.isSet
         // By default, a workload deployed by an earlier release keeps its shared address, which may be listed in a file such as
         // pg_hba.conf.
         let isEarlier: Bool = former != nil && former?.addressing == nil

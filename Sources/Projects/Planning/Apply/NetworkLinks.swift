@@ -31,12 +31,13 @@ package struct NetworkLinks {
         let before: WorkloadConfiguration = configuration
         let near: [WorkloadName] =
             [own] + configuration.calls.map(\.target).filter { $0.namespace == own.namespace }
-        var taken = Set(near.map(\.name) + configuration.names.map { MeshNames.dashed($0.name) })
+        var taken = Set(
+            near.map(\.name) + configuration.names.map { MeshNames.replacingUnderscores($0.name) })
         var callers: [(WorkloadName, String)] = []
         for member in members {
             let isSibling: Bool = member.workload.namespace == own.namespace
             let shared: [NetworkMembership] = member.networks.filter { theirs in
-                networks.contains { isSibling ? $0.network == theirs.network : theirs.meets($0) }
+                networks.contains { isSibling ? $0.network == theirs.network : theirs.sharesNetwork($0) }
             }
             guard let theirs = shared.first, let ours = networks.first else { continue }
             if ours.accepts, theirs.calls {
@@ -49,8 +50,8 @@ package struct NetworkLinks {
             }
             // Skip aliases from the same project, because adding those names would restart the service at its next apply.
             for alias in isSibling ? [] : shared.flatMap(\.aliases)
-            where taken.insert(MeshNames.dashed(alias.lowercased())).inserted {
-                let name: KnownName? = try? ConfigurationGrammar.knownName(
+            where taken.insert(MeshNames.replacingUnderscores(alias.lowercased())).inserted {
+                let name: NameAlias? = try? ConfigurationGrammar.nameAlias(
                     "\(alias)=\(member.workload)", namespace: own.namespace)
                 if let name { configuration.names.append(name) }
             }
@@ -89,7 +90,7 @@ package struct NetworkLinks {
         for name in neighbours {
             guard let scope = OrderScope.allCases.first(where: { draft.facts[$0]?.orders[name] != nil }),
                 case .run(var spec, let isStopped, let turn)? = draft.subject(of: name, in: scope),
-                let before = spec.typed
+                let before = spec.decodedConfiguration
             else { continue }
             var after: WorkloadConfiguration = before
             try link(&after, in: spec.networks)

@@ -34,9 +34,9 @@ struct PortPublishing {
     func split(_ applied: AppliedWorkload, after former: WorkloadSpec?) -> [AppliedWorkload] {
         var workload: AppliedWorkload = applied
         // Publish a single-instance workload on every host, because clients reach the same instance through any of them.
-        if !workload.spec.placement.mayHaveSeveral {
+        if !workload.spec.placement.mayHaveSeveralInstances {
             workload.configuration.publish = workload.configuration.publish.map {
-                $0.callee == nil ? $0.onAnyHost : $0
+                $0.callee == nil ? $0.withoutOwnHostOption : $0
             }
         }
         let lines = workload.configuration.publish.filter { $0.callee == nil }
@@ -48,9 +48,9 @@ struct PortPublishing {
         guard way != .direct else { return [workload] }
         var inner = workload
         inner.configuration.publish.removeAll { $0.callee == nil }
-        inner.configuration.accept(name.portRelay, for: published)
+        inner.configuration.allowCalls(name.portRelay, for: published)
         if way == .gateway {
-            inner.configuration.accept(.gateway, for: published)
+            inner.configuration.allowCalls(.gateway, for: published)
             inner.spec.published = published
         }
         return way == .gateway && scope == .host ? [inner] : [inner, portRelay(of: workload, published)]
@@ -105,12 +105,12 @@ struct PortPublishing {
         portRelay.placement.count = .eachHost
         for (index, publication) in published.enumerated() {
             let port = PortPublishing.firstPort + UInt16(index)
-            var own: Publication = publication.onAnyHost
+            var own: Publication = publication.withoutOwnHostOption
             own.target = port
             portRelay.publish.append(own)
             let way = PortTarget(
                 port: ServicePort(port, publication.port.protocol), callee: name, target: publication.target)
-            portRelay.command.append(way.word)
+            portRelay.command.append(way.commandArgument)
             let call = WorkloadConfiguration.Call(target: name, port: publication.target)
             if !portRelay.calls.contains(call) { portRelay.calls.append(call) }
         }

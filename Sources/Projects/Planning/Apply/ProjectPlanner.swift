@@ -54,7 +54,9 @@ struct ProjectPlanner {
         guard draft.openQuestions.isEmpty else { return }
         var rollout = Rollout(draft, options)
         rollout.joinProjects(parts.filter { $0.scope == .domain }.map(\.workload.spec), homes)
-        for spec in Need.sorted(kept, by: { $0 }) { try rollout.keep(spec, in: scope(of: spec.workload)) }
+        for spec in StartDependency.sorted(kept, by: { $0 }) {
+            try rollout.keep(spec, in: scope(of: spec.workload))
+        }
         for part in parts { try rollout.add(part.workload, in: part.scope, &homes) }
         for scope in OrderScope.allCases {
             try EditDelivery(draft, scope).add(for: rollout.specs(in: scope)) { spec in
@@ -163,7 +165,7 @@ struct ProjectPlanner {
         var keys = BackupKeyChoice(applied: workloads.map(\.spec), draft)
         var addresses = InstanceAddressChoice(applied: workloads.map(\.spec), draft)
         var parts: [Part] = []
-        for var workload in Need.sorted(workloads, by: \.spec) {
+        for var workload in StartDependency.sorted(workloads, by: \.spec) {
             let scope: OrderScope = scope(of: workload.spec.workload)
             let current: WorkloadSpec? = currentSpec(of: workload.spec.workload)
             keys.settle(&workload.spec, after: current)
@@ -187,9 +189,9 @@ struct ProjectPlanner {
                     continue
                 }
                 let written: [String] =
-                    (spec.typedWithoutPeers?.writtenVolumes ?? [])
-                    + spec.mounts.filter { $0.isRedirected && !$0.isReadOnly }.map {
-                        spec.title(ofVolume: $0.volume)
+                    (spec.configurationWithoutPeers?.writableVolumes ?? [])
+                    + spec.mounts.filter { $0.isBackedByImplicitVolume && !$0.isReadOnly }.map {
+                        spec.qualifiedName(ofVolume: $0.volume)
                     }
                 guard let volume = written.first(where: taken.contains) else { continue }
                 guard options.removesOrphans || !project.ofOtherFiles.contains(name) else {
@@ -256,7 +258,7 @@ struct ProjectPlanner {
         }
         let wanted = Set(workloads.flatMap { claims($0.spec.placement.sites, $0.configuration.publish) })
         return [orphan, orphan.portRelay].compactMap(currentSpec).contains { spec in
-            let lines: [Publication] = spec.published + (spec.typedWithoutPeers?.publish ?? [])
+            let lines: [Publication] = spec.published + (spec.configurationWithoutPeers?.publish ?? [])
             return !wanted.isDisjoint(with: claims(spec.placement.sites, lines))
         }
     }

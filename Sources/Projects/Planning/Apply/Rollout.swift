@@ -62,10 +62,10 @@ struct Rollout {
 
     /// The changed dependencies that unchanged services must wait for. docker compose also waits for the dependencies of a
     /// service that keeps running, and fails if one of them is a job that fails.
-    var needsOfUnchanged: [Need] {
+    var needsOfUnchanged: [StartDependency] {
         guard options.lifecycle.followsCompose, options.starts else { return [] }
         let changed = Set(steps.filter { !$0.isSame }.map(\.name))
-        let needs: [Need] = steps.filter(\.isSame).flatMap(\.spec.needs)
+        let needs: [StartDependency] = steps.filter(\.isSame).flatMap(\.spec.needs)
         return Set(needs.filter { $0.condition != .started && changed.contains($0.workload) }).sorted {
             ($0.workload, $0.condition.rawValue) < ($1.workload, $1.condition.rawValue)
         }
@@ -105,7 +105,8 @@ struct Rollout {
         try draft.refuseUnenforcedRules(of: spec, after: specs(in: scope), in: scope)
         // Add a new salt to force a new version if the `init` setting or the addresses changed, because the version doesn't cover them.
         let needsSalt: Bool =
-            old.map { $0.isProcessOne != spec.isProcessOne || spec.hasOtherAddresses(than: $0) } ?? false
+            old.map { $0.runsAsProcessOne != spec.runsAsProcessOne || spec.hasOtherAddresses(than: $0) }
+            ?? false
         if scope == .domain || needsSalt, change.needsStart { spec = draft.salted(spec) }
 
         var step: Step = self.step(to: spec, change, after: current, in: scope)
@@ -127,7 +128,7 @@ struct Rollout {
                     spec = try EditedFiles(draft, scope, checkout: nil).refreshed(spec)
                 }
             }
-            if current.isStopped { spec.noteClaims(after: spec, wasStopped: true, at: claimTime) }
+            if current.isStopped { spec.updateClaimTimes(after: spec, wasStopped: true, at: claimTime) }
             steps.append(step(to: spec, .none, after: current, in: scope))
         }
     }
@@ -207,7 +208,7 @@ struct Rollout {
         if workload.compose?.job.isDeclared != true, !workload.dataVolumes.isEmpty {
             workload.spec.job.isDeclared = false
         }
-        workload.spec.noteClaims(after: old, wasStopped: wasStopped, at: claimTime)
+        workload.spec.updateClaimTimes(after: old, wasStopped: wasStopped, at: claimTime)
         if let old {
             workload.spec.filesGeneration =
                 old.filesGeneration + (options.recreated.contains(old.workload) ? 1 : 0)
@@ -221,7 +222,8 @@ struct Rollout {
     /// Returns whether a service started by an earlier release keeps its init process. The service keeps it unless it fails to
     /// start, as one with s6-overlay does.
     private func keepsInit(_ former: WorkloadSpec?, in scope: OrderScope) -> Bool {
-        guard let former, former.hasInit == nil, former.typedWithoutPeers?.images.isEmpty != true else {
+        guard let former, former.hasInit == nil, former.configurationWithoutPeers?.images.isEmpty != true
+        else {
             return false
         }
         guard !former.job.isDeclared, !former.schedule.isSet else { return true }
@@ -281,7 +283,7 @@ struct Rollout {
             }
             guard isStored else { return nil }
             old.statedLaunchVersion = old.launchVersion
-            old.orderImages()
+            old.pinImageDigests()
         }
         return .run(old, isStopped: false, turn: step.turn)
     }
@@ -345,7 +347,7 @@ struct Rollout {
     /// Replaces the specs of running workloads with specs that have newer images.
     static func update(_ specs: [WorkloadSpec], in scope: OrderScope, _ draft: PlanDraft) {
         var rollout = Rollout(draft)
-        for spec in Need.sorted(specs, by: { $0 }) {
+        for spec in StartDependency.sorted(specs, by: { $0 }) {
             guard case .run(let old, false, let turn)? = draft.subject(of: spec.workload, in: scope) else {
                 continue
             }

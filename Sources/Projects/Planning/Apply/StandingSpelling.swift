@@ -7,7 +7,7 @@ import Workloads
 extension AppliedWorkload {
     mutating func keepSpelling(of standing: WorkloadSpec, _ standingConfiguration: WorkloadConfiguration) {
         let before: [(program: String, image: ImageSettings)] = standingConfiguration.programImages
-        let leader: String? = configuration.leader?.name
+        let leader: String? = configuration.primaryProgram?.name
         func former(_ program: String) -> [Volume] {
             before.first { $0.program == program }?.image.volumes ?? []
         }
@@ -30,7 +30,7 @@ extension AppliedWorkload {
         else { return volume }
         switch (volume.source, old.source) {
         case (.named(let name), .named(let oldName))
-        where [name, oldName].allSatisfy(GeneratedVolume.isNameOfFile):
+        where [name, oldName].allSatisfy(GeneratedVolume.isGeneratedFileName):
             guard let index = spec.files.firstIndex(where: { $0.name == name }),
                 let file = standing.files.first(where: { $0.name == oldName }),
                 file.content == spec.files[index].content, file.mode & 0o755 == spec.files[index].mode & 0o755
@@ -44,7 +44,8 @@ extension AppliedWorkload {
             else { return volume }
             var mount: Mount = spec.mounts[index]
             mount.source = .path(oldPath)
-            guard mount.isRedirected || mount.files != nil, mount == standing.mount(like: mount) else {
+            guard mount.isBackedByImplicitVolume || mount.files != nil, mount == standing.mount(like: mount)
+            else {
                 return volume
             }
             spec.mounts[index] = mount

@@ -14,7 +14,7 @@ struct TravellingFiles {
     func added(to workload: AppliedWorkload, in scope: OrderScope) -> AppliedWorkload {
         var result: AppliedWorkload = scope == .host ? withOwnFiles(workload) : carrying(workload)
         // Pin the image digests in each deployment order, so that a crash or a restart can't change the image.
-        result.spec.orderImages()
+        result.spec.pinImageDigests()
         result.spec.fileOrigins = origins(
             from: workload, to: result, on: scope == .host ? "" : draft.facts.domain?.here ?? "")
         return result
@@ -42,7 +42,7 @@ struct TravellingFiles {
                 found.append(
                     FileOrigin(
                         program: before.program, target: volume.target, path: path,
-                        confinement: spec.mounts.first { $0.path == path }?.confinement, host: host))
+                        confinement: spec.mounts.first { $0.path == path }?.confiningDirectory, host: host))
             }
         }
         return found
@@ -54,7 +54,8 @@ struct TravellingFiles {
         var workload: AppliedWorkload = applied
         var room: Int = Limits.carriedBytesMaximum / 16
         for file in applied.compose?.files ?? [] where draft.facts.isRoot || file.owner ?? "0:0" == "0:0" {
-            let found: [CarriedFile] = draft.files(.generatedVolume(applied.spec.title(ofVolume: file.name)))
+            let found: [EmbeddedFile] = draft.files(
+                .generatedVolume(applied.spec.qualifiedName(ofVolume: file.name)))
             if take(found, from: &room) { workload.spec.files += found }
         }
         return workload
@@ -64,7 +65,7 @@ struct TravellingFiles {
     /// never embedded, even if it is mounted read-only.
     private func carrying(_ applied: AppliedWorkload) -> AppliedWorkload {
         var workload: AppliedWorkload = applied
-        workload.spec.paths += workload.configuration.devices.map(\.onHost)
+        workload.spec.paths += workload.configuration.devices.map(\.hostDeviceName)
         guard !workload.configuration.images.isEmpty else { return workload }
         var room: Int = Limits.carriedBytesMaximum
         let generated: Set<String>? = applied.generatedVolumes
@@ -93,13 +94,16 @@ struct TravellingFiles {
             switch volume.source {
             case .memory: continue
             case .named(let name):
-                guard volume.isReadOnly, generated?.contains(name) ?? GeneratedVolume.isName(name) else {
+                guard volume.isReadOnly, generated?.contains(name) ?? GeneratedVolume.isGeneratedName(name)
+                else {
                     continue
                 }
-                let title: String = spec.title(ofVolume: name)
-                let found: [CarriedFile] = draft.files(
+                let title: String = spec.qualifiedName(ofVolume: name)
+                let found: [EmbeddedFile] = draft.files(
                     generated == nil ? .storedVolume(title) : .generatedVolume(title))
-                guard GeneratedVolume.isOne(name, with: found), take(found, from: &room) else { continue }
+                guard GeneratedVolume.isGenerated(name, with: found), take(found, from: &room) else {
+                    continue
+                }
                 spec.files += found.filter { !spec.files.contains($0) }
                 spec.volumes.removeAll { $0 == title }
             case .path(let path):
@@ -109,7 +113,7 @@ struct TravellingFiles {
                 }
                 // A writable path is never embedded; it is mounted from the host.
                 guard volume.isReadOnly, stated == nil || stated?.role == .carried,
-                    var file = draft.files(.file(whole, confinement: stated?.confinement)).first,
+                    var file = draft.files(.file(whole, confinement: stated?.confiningDirectory)).first,
                     take([file], from: &room)
                 else {
                     spec.paths.append(stated?.path ?? whole)
@@ -124,7 +128,7 @@ struct TravellingFiles {
     }
 
     /// Subtracts the files' size from the byte budget `room`. Returns false if there are no files, or if they don't fit.
-    private func take(_ files: [CarriedFile], from room: inout Int) -> Bool {
+    private func take(_ files: [EmbeddedFile], from room: inout Int) -> Bool {
         let size: Int = files.reduce(0) { $0 + $1.content.count }
         guard !files.isEmpty, size <= room else { return false }
         room -= size

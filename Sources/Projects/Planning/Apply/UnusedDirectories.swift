@@ -20,7 +20,7 @@ struct UnusedDirectories {
                 guard case .marks(let marks)? = draft.ask(.marks(path)),
                     let stale = StaleDirectory(marks, view),
                     !spec.mounts.contains(where: {
-                        $0.path == path && spec.title(ofVolume: $0.volume) == stale.volume
+                        $0.path == path && spec.qualifiedName(ofVolume: $0.volume) == stale.volume
                     })
                 else { continue }
                 throw .invalid(stale.problem.what, fix: stale.problem.fix, exitCode: exitCode)

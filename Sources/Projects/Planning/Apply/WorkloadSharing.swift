@@ -36,7 +36,7 @@ struct WorkloadSharing {
                 specs += [name, name.portRelay].compactMap { own[$0]?.spec }
             }
         }
-        orders = Need.sorted(specs) { $0 }.compactMap { own[$0.workload] }
+        orders = StartDependency.sorted(specs) { $0 }.compactMap { own[$0.workload] }
     }
 
     /// Adds the operations that transfer the workloads, and returns whether there were any to transfer.

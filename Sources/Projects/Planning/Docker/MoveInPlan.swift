@@ -96,7 +96,7 @@ package struct MoveInPlan {
         where theirs.isVolume
             ? isRedirected(theirs) : draft.text(.realPath(path)) == draft.text(.realPath(theirs.source)):
             return
-        default: throw MoveInPlan.refusal(theirs, of: container, mount.wording)
+        default: throw MoveInPlan.refusal(theirs, of: container, mount.displayName)
         }
         let title: String = "\(namespace)/\(name)"
         if let other = matched.updateValue(theirs.source, forKey: title), other != theirs.source {

@@ -22,14 +22,14 @@ struct EditedFiles {
 
     func refreshed(_ applied: WorkloadSpec) throws(PlanRefusal) -> WorkloadSpec {
         if scope == .domain, applied.composeOrigin == nil, applied.fileOrigins.isEmpty,
-            applied.files.contains(where: { GeneratedVolume.isNameOfFile($0.name) })
+            applied.files.contains(where: { GeneratedVolume.isGeneratedFileName($0.name) })
         {
             draft.plan.notes.append(
                 "warning: \(applied.workload) keeps the mounted files that an earlier release has applied; "
                     + "up -d sends later edits")
         }
         guard !applied.fileOrigins.isEmpty || !applied.projectDirectories.isEmpty,
-            let configuration = applied.typed
+            let configuration = applied.decodedConfiguration
         else { return applied }
         var spec: WorkloadSpec = applied
         for origin in applied.fileOrigins { try refresh(origin, in: &spec, configuration) }
@@ -70,8 +70,9 @@ struct EditedFiles {
             )
         }
         let index: Int? = spec.files.firstIndex { $0.name == name }
-        let current: CarriedFile? =
-            index.map { spec.files[$0] } ?? draft.files(.storedVolume(spec.title(ofVolume: name))).first
+        let current: EmbeddedFile? =
+            index.map { spec.files[$0] }
+            ?? draft.files(.storedVolume(spec.qualifiedName(ofVolume: name))).first
         guard current?.content != edited.content else { return }
         guard current != nil else {
             return draft.plan.notes.append("note: an edit of \(path) reaches \(spec.workload) only by up -d")

@@ -207,12 +207,12 @@ struct LifecyclePlanner {
         let specs: [WorkloadSpec] = facts.specs.map {
             namespaces.contains($0.workload.namespace) ? withAllNeeds($0) : $0
         }
-        return Need.endLevels(of: names, among: specs)
+        return StartDependency.endLevels(of: names, among: specs)
     }
 
     /// Returns the spec with all dependencies restored from its config, because a start without dependencies omits them from the spec.
     private func withAllNeeds(_ given: WorkloadSpec) -> WorkloadSpec {
-        guard options.followsCompose, let needs = given.typedWithoutPeers?.needs else { return given }
+        guard options.followsCompose, let needs = given.configurationWithoutPeers?.needs else { return given }
         var spec: WorkloadSpec = given
         spec.needs = needs
         return spec
@@ -276,7 +276,7 @@ struct LifecyclePlanner {
     )
         throws(PlanRefusal)
     {
-        let specs: [WorkloadSpec] = Need.sorted(
+        let specs: [WorkloadSpec] = StartDependency.sorted(
             names.compactMap { draft.spec(of: $0, in: scope).map(withAllNeeds) }
         ) { $0 }
         try EditDelivery(draft, scope).add(for: specs, checkout: checkout)
@@ -289,7 +289,7 @@ struct LifecyclePlanner {
                     isStopped || part == name
                 else { continue }
                 if isStopped {
-                    spec.noteClaims(
+                    spec.updateClaimTimes(
                         after: spec, wasStopped: true, at: UInt64(clamping: facts.now.milliseconds))
                 }
                 if options.followsCompose, part == name {
@@ -324,7 +324,7 @@ struct LifecyclePlanner {
         let directory: String = spec.sourceDirectory
         let binds: [String] =
             scope == .host
-            ? (spec.typedWithoutPeers?.images ?? []).flatMap(\.volumes).compactMap {
+            ? (spec.configurationWithoutPeers?.images ?? []).flatMap(\.volumes).compactMap {
                 if case .path(let path) = $0.source { path } else { nil }
             }
             : spec.mounts.compactMap(\.origin).filter {

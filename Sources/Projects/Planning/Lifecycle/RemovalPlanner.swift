@@ -45,7 +45,7 @@ struct RemovalPlanner {
             early.removesImageVolumes = true
             early.removedVolumes = unused(
                 specs.flatMap { spec in
-                    spec.mounts.filter { $0.source == .image }.map { spec.title(ofVolume: $0.volume) }
+                    spec.mounts.filter { $0.source == .image }.map { spec.qualifiedName(ofVolume: $0.volume) }
                 })
         }
         // Treat an anonymous volume with copies or backups like a named one, because those settings show that it should be kept.
@@ -83,7 +83,7 @@ struct RemovalPlanner {
             for title in run.volumes { users[title] = "a one-off run of \(run.workload)" }
         }
         for spec in facts.specs where !names.contains(spec.workload) {
-            for title in spec.volumes + (spec.typedWithoutPeers?.namedVolumes() ?? []) {
+            for title in spec.volumes + (spec.configurationWithoutPeers?.namedVolumes() ?? []) {
                 users[title] = spec.workload.description
             }
         }

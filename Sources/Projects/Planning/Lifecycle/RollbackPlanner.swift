@@ -21,7 +21,9 @@ struct RollbackPlanner {
 
     /// - Parameter grouped: workloads selected by a file or a pattern, for which a missing earlier version is not an error.
     func plan(_ names: [WorkloadName], grouped: Set<WorkloadName>) throws(PlanRefusal) {
-        let current: [WorkloadSpec] = Need.sorted(names.compactMap { draft.spec(of: $0, in: scope) }) { $0 }
+        let current: [WorkloadSpec] = StartDependency.sorted(
+            names.compactMap { draft.spec(of: $0, in: scope) }
+        ) { $0 }
         let versions: [(earlier: WorkloadSpec, later: WorkloadSpec)] = current.compactMap { later in
             draft.formerOrder(of: later.workload, in: scope)?.spec.map { ($0, later) }
         }

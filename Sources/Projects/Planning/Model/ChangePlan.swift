@@ -51,7 +51,7 @@ package indirect enum PlannedOperation {
     /// Reports that a workload has stopped, or fails if an unreachable host may still be running it.
     case confirmEnd(WorkloadName, OrderScope, report: OutcomeText, isRemark: Bool = false)
     case endRuns([OneOffRun], timeout: MonotonicTime.Duration)
-    case awaitNeed(Need, OrderScope)
+    case awaitNeed(StartDependency, OrderScope)
     /// Discards data on `host`, or on this host if `host` is nil.
     case discardData(DataDiscard, host: String?)
     /// Waits until no host's status lists these volumes.
@@ -177,7 +177,7 @@ package struct AwaitedState {
             return
         }
         let isAwaited: Bool = others.contains {
-            $0.needs.contains(Need(workload: name, condition: .completed))
+            $0.needs.contains(StartDependency(workload: name, condition: .completed))
         }
         if !isAwaited, !spec.schedule.isSet { exitRule = .fails }
     }

@@ -92,6 +92,7 @@ package struct ScopeFacts {
         guard hasFailed || found.contains(where: { $0.standing == .completed }) else { return false }
         if includesJobs { return true }
         guard !spec.job.isDeclared else { return false }
-        return hasFailed || !spec.published.isEmpty || spec.typed?.isServer(spec.placement) == true
+        return hasFailed || !spec.published.isEmpty
+            || spec.decodedConfiguration?.isServer(spec.placement) == true
     }
 }

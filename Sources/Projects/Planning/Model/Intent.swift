@@ -101,7 +101,7 @@ package struct ApplyOptions {
     /// For each workload, the dependencies whose replacement restarts it.
     package var follows: [WorkloadName: [WorkloadName]] = [:]
     /// Additional dependency conditions that must be met before the command returns.
-    package var awaitedNeeds: [Need] = []
+    package var awaitedNeeds: [StartDependency] = []
     /// The number of hosts to invite first.
     package var invitations: Int = 0
     /// The project in docker, if its data is to be moved here first.

@@ -29,12 +29,14 @@ extension PlanDraft {
                 "\(spec.workload) runs on \(name(of: status)), whose earlier release can't \(lack); nothing was changed",
                 fix: "run mesh upgrade, or first stop the workload or move it to another host")
         }
-        guard let own = spec.typed, spec.hasHTTPPorts || !own.forwardedPorts.isEmpty else { return }
+        guard let own = spec.decodedConfiguration, spec.hasHTTPPorts || !own.forwardedPorts.isEmpty else {
+            return
+        }
         let replaced = Set(earlier.map(\.workload) + [spec.workload])
         let others: [WorkloadSpec] =
             earlier
             + names(in: scope).filter { !replaced.contains($0) }.compactMap { self.spec(of: $0, in: scope) }
-        for other in [own] + others.compactMap(\.typed) {
+        for other in [own] + others.compactMap(\.decodedConfiguration) {
             for (forwarder, callee) in [(own, other), (other, own)]
             where forwarder.forwardedPorts.contains(where: {
                 $0.callee == callee.workload && callee.restrictsOutsideClients(at: $0.port)

@@ -99,7 +99,7 @@ final class PlanDraft {
     }
 
     /// Returns the dependencies that can be met, omitting those on workloads that are neither running nor about to start.
-    func reachable(_ needs: [Need], starting: Set<WorkloadName>) -> [Need] {
+    func reachable(_ needs: [StartDependency], starting: Set<WorkloadName>) -> [StartDependency] {
         needs.filter { need in
             starting.contains(need.workload)
                 || OrderScope.allCases.contains { facts[$0]?.placer.isMet(need) == true }
@@ -160,7 +160,7 @@ final class PlanDraft {
         if case .text(let value)? = ask(question) { value } else { nil }
     }
 
-    func files(_ question: PlanQuestion) -> [CarriedFile] {
+    func files(_ question: PlanQuestion) -> [EmbeddedFile] {
         if case .files(let value)? = ask(question) { value } else { [] }
     }
 
@@ -186,7 +186,7 @@ final class PlanDraft {
     }
 
     func configuration(of spec: WorkloadSpec) -> WorkloadConfiguration? {
-        if let typed = spec.typed { return typed }
+        if let typed = spec.decodedConfiguration { return typed }
         let answer: PlanAnswer? = ask(.configuration(text: spec.configuration, source: spec.source))
         if case .configuration(let configuration)? = answer { return configuration }
         return nil

@@ -91,7 +91,7 @@ package indirect enum PlanAnswer {
     case edits(MovedBind.Edits)
     case pathOwners(PathOwners)
     /// The requested files, or empty if they are missing, unreadable or too large.
-    case files([CarriedFile])
+    case files([EmbeddedFile])
     case order(PlacementOrder?)
     case configuration(WorkloadConfiguration?)
     case runs(OneOffRuns)

@@ -184,7 +184,7 @@ struct RunPlanner {
         guard let domain = facts.domain, let spec = domain.orders[name]?.spec,
             case let home = spec.placement.home, !home.isEmpty, home != domain.here,
             configuration.namedVolumes().contains(where: spec.volumes.contains)
-                || !configuration.writtenVolumes.isEmpty && !spec.volumes.isEmpty,
+                || !configuration.writableVolumes.isEmpty && !spec.volumes.isEmpty,
             facts.own.orders[name] == nil,
             domain.view.status(of: domain.here)?.assignments.keys.contains(where: { $0.workload == name })
                 != true
@@ -205,13 +205,14 @@ struct RunPlanner {
         var workload: AppliedWorkload = given
         var directories = ProjectDirectories(draft)
         directories.settle(&workload.spec, after: applied, in: .domain)
-        for (index, mount) in workload.spec.mounts.enumerated() where mount.isRedirected && mount.path != nil
-        {
-            guard let known = ordered.first(where: { $0.isRedirected && $0.volume == mount.volume })
+        for (index, mount) in workload.spec.mounts.enumerated()
+        where mount.isBackedByImplicitVolume && mount.path != nil {
+            guard
+                let known = ordered.first(where: { $0.isBackedByImplicitVolume && $0.volume == mount.volume })
             else {
                 throw refusal(
                     "\(name) has to run on \(host.host), which doesn't have the new bind mount "
-                        + "\(mount.wording)",
+                        + "\(mount.displayName)",
                     fix: "apply the file first")
             }
             workload.spec.mounts[index].origin = known.origin

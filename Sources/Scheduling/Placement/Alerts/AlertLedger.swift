@@ -196,9 +196,9 @@ package struct AlertLedger: Hashable, Sendable {
 
     init(_ item: CBOR?) {
         guard let fields = try? CBORFields(array: item, atLeast: 3) else { return }
-        incidents = fields.understood(0, as: Incident.init)
-        seen = fields.understoodMembers(1, as: \.asCounter)
-        duties = fields.understoodMembers(2) { duty in
+        incidents = fields.parsableElements(0, as: Incident.init)
+        seen = fields.parsableMembers(1, as: \.asCounter)
+        duties = fields.parsableMembers(2) { duty in
             guard let turn = duty.asArray?.first?.asCounter, let host = duty.asArray?.last?.asText else {
                 return nil
             }
@@ -223,7 +223,7 @@ extension Incident {
         self.init(origin: origin, number: number, trouble, since: since)
         end = WallTime(fields[4])
         suspectedRunnerStart = fields[5]?.asCounter
-        told = fields.understoodMembers(6, as: \.asCounter)
+        told = fields.parsableMembers(6, as: \.asCounter)
     }
 }
 

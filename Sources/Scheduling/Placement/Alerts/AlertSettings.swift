@@ -65,11 +65,11 @@ package struct AlertReceiver: Hashable, Sendable {
 
     init?(_ item: CBOR) {
         guard let fields = try? CBORFields(array: item, atLeast: 6) else { return nil }
-        try? self.init(fields.choice(0), fields.text(1))
-        recipients = fields.understood(2, as: \.asText)
-        options = fields.understoodMembers(3, as: \.asText)
-        kinds = fields.understood(4, as: \.asText)
-        names = fields.understood(5, as: \.asText)
+        try? self.init(fields.enumCase(0), fields.text(1))
+        recipients = fields.parsableElements(2, as: \.asText)
+        options = fields.parsableMembers(3, as: \.asText)
+        kinds = fields.parsableElements(4, as: \.asText)
+        names = fields.parsableElements(5, as: \.asText)
     }
 }
 
@@ -93,7 +93,7 @@ package struct AlertSettings: Hashable, Sendable {
             let time = WallTime(fields[0])
         else { return nil }
         self.time = time
-        receivers = fields.understood(1, as: AlertReceiver.init)
+        receivers = fields.parsableElements(1, as: AlertReceiver.init)
     }
 }
 

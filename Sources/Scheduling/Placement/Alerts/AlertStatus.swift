@@ -34,10 +34,10 @@ package struct AlertStatus: Hashable, Sendable {
         ledger = AlertLedger(fields[0])
         revision = fields[1]?.asCounter ?? 0
         settingsTime = time
-        senders = fields.understood(3, as: \.asText)
-        behind = fields.understood(4, as: \.asText)
-        troubles = fields.understood(5, as: Trouble.init)
-        failures = fields.understoodMembers(6, as: \.asText)
+        senders = fields.parsableElements(3, as: \.asText)
+        behind = fields.parsableElements(4, as: \.asText)
+        troubles = fields.parsableElements(5, as: Trouble.init)
+        failures = fields.parsableMembers(6, as: \.asText)
     }
 }
 

@@ -98,7 +98,7 @@ package struct HostReport: Hashable, Sendable {
     package init?(_ item: CBOR) {
         guard let fields = try? CBORFields(array: item, atLeast: 2), let revision = fields[0]?.asCounter
         else { return nil }
-        self.init(revision: revision, troubles: fields.understood(1, as: Trouble.init))
+        self.init(revision: revision, troubles: fields.parsableElements(1, as: Trouble.init))
     }
 }
 

@@ -58,7 +58,7 @@ extension HistoryEntry {
     }
 
     private static func changes(from old: WorkloadSpec, to new: WorkloadSpec) -> [String] {
-        guard let before = old.typed, let after = new.typed else {
+        guard let before = old.decodedConfiguration, let after = new.decodedConfiguration else {
             return old.launchVersion == new.launchVersion ? [] : ["its config"]
         }
         let difference = SpecDifference(from: old, before, to: new, after)
@@ -74,7 +74,7 @@ extension HistoryEntry {
         }
     }
 
-    private static func text(of count: PlacementSettings.Count) -> String {
+    private static func text(of count: PlacementSettings.InstanceCount) -> String {
         if case .number(let number) = count { "\(number)" } else { "each-host" }
     }
 }

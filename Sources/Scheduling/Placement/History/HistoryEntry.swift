@@ -78,7 +78,7 @@ extension HistoryEntry {
             text = try fields.text(6)
             output = try fields.text(7)
         } catch { return nil }
-        details = fields.understoodMembers(8, as: \.asText)
+        details = fields.parsableMembers(8, as: \.asText)
     }
 }
 

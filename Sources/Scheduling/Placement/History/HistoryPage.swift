@@ -26,7 +26,7 @@ package struct HistoryPage: Hashable, Sendable {
     /// they become file names.
     package static func place(of key: String) -> (host: String, number: Int)? {
         let parts = key.dropFirst(keyPrefix.count).split(separator: "/", omittingEmptySubsequences: false)
-        guard key.hasPrefix(keyPrefix), parts.count == 2, WorkloadName.isLabel(String(parts[0])),
+        guard key.hasPrefix(keyPrefix), parts.count == 2, WorkloadName.isDNSLabel(String(parts[0])),
             let number = Int(parts[1]), (0..<Limits.historyPagesMaximum).contains(number)
         else { return nil }
         return (String(parts[0]), number)
@@ -73,7 +73,7 @@ package struct HistoryPage: Hashable, Sendable {
         guard bytes.count <= Limits.sharedPageBytesMaximum,
             let fields = try? CBORFields(array: CBOR(canonical: bytes), atLeast: 4)
         else { return nil }
-        entries = fields.understood(0, as: HistoryEntry.init)
+        entries = fields.parsableElements(0, as: HistoryEntry.init)
         guard entries.count == fields[0]?.asArray?.count ?? 0 else { return nil }
         writer = fields[1]?.asCounter ?? 0
         readers = fields[2]?.asCounter ?? 0

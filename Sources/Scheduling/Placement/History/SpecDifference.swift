@@ -23,11 +23,11 @@ package struct SpecDifference: Hashable, Sendable {
         (before.placement, after.placement) = (old.placement, spec.placement)
         let keys = ConfigurationKey.all.filter { $0.differs(before, after) }
         isLive = keys.contains { $0.change == .live }
-        fixed = keys.filter(\.needsStart).map(\.name)
+        fixed = keys.filter(\.requiresRestart).map(\.name)
         // A change of `names` needs a restart, because hosts of earlier releases read it only at startup.
         if old.ownNames(of: before) != spec.ownNames(of: after) { fixed.append("names") }
         if before.httpProgramPorts != after.httpProgramPorts { fixed.append("its http ports") }
-        if old.directory != spec.directory, after.dependsOnDirectory { fixed.append("its directory") }
+        if old.directory != spec.directory, after.dependsOnWorkingDirectory { fixed.append("its directory") }
         // Skip this for a service deployed by an earlier release, which gets its input at its next start.
         if old.composeOrigin != nil, old.openInput != spec.openInput { fixed.append("its input") }
         if old.writtenEnvironment != spec.writtenEnvironment { fixed.append("its variables") }
@@ -38,7 +38,7 @@ package struct SpecDifference: Hashable, Sendable {
             fixed.append("its files")
         }
         if spec.hasOtherDirectories(than: old) { fixed.append("its project files") }
-        if old.isProcessOne != spec.isProcessOne, before.images.isEmpty == after.images.isEmpty {
+        if old.runsAsProcessOne != spec.runsAsProcessOne, before.images.isEmpty == after.images.isEmpty {
             fixed.append("init")
         }
         if spec.hasOtherAddresses(than: old) { fixed.append("its instances' addresses") }
@@ -71,7 +71,7 @@ extension WorkloadSpec {
 
     /// The environment variables that the workload's source file sets, without those that mesh adds.
     fileprivate var writtenEnvironment: [String] {
-        ownEnvironment.filter {
+        environmentWithoutDigests.filter {
             !$0.hasPrefix(WorkloadSpec.filesMarkName + "=")
                 && !$0.hasPrefix(MeshPaths.filesGenerationName + "=")
                 && !$0.hasPrefix(OpenInput.variableName + "=")
@@ -79,7 +79,7 @@ extension WorkloadSpec {
     }
 
     /// Returns the configured host names, except those of other projects' services in the workload's networks.
-    fileprivate func ownNames(of configuration: WorkloadConfiguration) -> [KnownName] {
+    fileprivate func ownNames(of configuration: WorkloadConfiguration) -> [NameAlias] {
         configuration.names.filter { name in
             guard !networks.isEmpty, case .workload(let target) = name.target else { return true }
             return target.namespace == workload.namespace

@@ -136,7 +136,7 @@ extension LeaseMessage {
     package init(_ item: CBOR) throws(CBORError) {
         let fields = try CBORFields(array: item, of: "message of a lease")
         try self.init(
-            kind: fields.choice(0), sender: fields.text(1), origin: LeaseOrigin(fields.item(2)),
+            kind: fields.enumCase(0), sender: fields.text(1), origin: LeaseOrigin(fields.item(2)),
             term: LeaseTerm(fields.item(3)), voters: LeaseVoters(fields.item(4)), run: fields.unsigned(5),
             time: MonotonicTime(nanoseconds: fields.unsigned(6)))
     }

@@ -24,7 +24,7 @@ package struct SealKey: Sendable {
     /// Decrypts a seal. Returns nil if it is damaged or wasn't encrypted for this reader.
     package func open(_ bytes: [UInt8]) -> [UInt8]? {
         guard let fields = try? CBORFields(array: CBOR(canonical: bytes)), case let hint = publicKey.hint,
-            let wrapped = fields.understood(2, as: \.asBytes).first(where: { $0.starts(with: hint) }),
+            let wrapped = fields.parsableElements(2, as: \.asBytes).first(where: { $0.starts(with: hint) }),
             let sealer = try? X25519PublicKey(fields.bytes(0)), let number = fields[1]?.asCounter,
             let sealed = fields[3]?.asBytes,
             let key = try? pair.cipher(with: sealer, bound: sealer.bytes + publicKey.bytes)?
@@ -38,7 +38,8 @@ package struct SealKey: Sendable {
     /// Returns the hints (public key hashes) of the readers for which a seal is encrypted.
     static func hints(in bytes: [UInt8]) -> Set<[UInt8]> {
         guard let fields = try? CBORFields(array: CBOR(canonical: bytes), atLeast: 4) else { return [] }
-        return Set(fields.understood(2, as: \.asBytes).map { Array($0.prefix(X25519PublicKey.hintBytes)) })
+        return Set(
+            fields.parsableElements(2, as: \.asBytes).map { Array($0.prefix(X25519PublicKey.hintBytes)) })
     }
 }
 
@@ -84,7 +85,7 @@ extension X25519PublicKey {
 extension X25519KeyPair {
     /// Derives a cipher from the key agreement with `other`. Returns nil if `other` is a key of small order.
     func cipher(with other: X25519PublicKey, bound: [UInt8]) -> ChaChaPoly? {
-        guard let shared = try? agree(with: other) else { return nil }
+        guard let shared = try? sharedSecret(with: other) else { return nil }
         let key = shared.withUnsafeBytes { BLAKE2b.hash(bound, key: Array($0)) }
         return ChaChaPoly(key: SecretBytes(copying: key), usesBulkCipher: false)
     }

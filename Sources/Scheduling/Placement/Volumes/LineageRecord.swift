@@ -70,8 +70,8 @@ package struct LineageRecord: Hashable, Sendable {
 
     package init(_ item: CBOR) throws(CBORError) {
         let fields = try CBORFields(array: item, of: "lineage record", atLeast: 8)
-        lineage = try fields.unlessNull(0, as: Lineage.init)
-        marked = try fields.unlessNull(1, as: VolumePoint.init)
+        lineage = try fields.optionalValue(0, as: Lineage.init)
+        marked = try fields.optionalValue(1, as: VolumePoint.init)
         isMade = fields.isTrue(2)
         hadEntries = fields.isTrue(3)
         isSpool = fields.isTrue(4)

@@ -83,6 +83,6 @@ struct Alerting {
         if isUnsaved, (try? FileBytes.replace(paths.alertSettingsFile, with: settings.encoded())) != nil {
             isUnsaved = false
         }
-        if FileBytes.replaceOrReuse(paths.alertStatusFile, with: status.encoded()) { saved = status }
+        if FileBytes.replaceOrOverwrite(paths.alertStatusFile, with: status.encoded()) { saved = status }
     }
 }

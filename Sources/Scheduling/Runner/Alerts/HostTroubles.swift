@@ -99,7 +99,7 @@ struct HostTroubles {
         var (found, now) = ([Trouble](), WallTime.current())
         guard let issuer = Placing.issuerCertificate(paths) else { return [] }
         // Alert only if instances are assigned here, because a node that has just been started first renews its issuer certificate.
-        if CertificateLifetime(of: issuer).isAlarming(at: now),
+        if CertificateLifetime(of: issuer).isRenewalOverdue(at: now),
             placings.contains(where: { !$0.placer.hostStatus.assignments.isEmpty })
         {
             let text = "expires at \(issuer.notAfter.rfc3339) and was not renewed in time"

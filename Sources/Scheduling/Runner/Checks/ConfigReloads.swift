@@ -30,8 +30,8 @@ final class ConfigReloads {
     ///
     /// - Returns: false if the change requires a restart.
     func reload(_ entry: InstanceSupervisor.Kept, to spec: WorkloadSpec) -> Bool {
-        guard case .running(let process, _) = entry.phase, var wanted = spec.typed,
-            entry.spec.typed?.liveKeysChanged(in: wanted).isEmpty != true
+        guard case .running(let process, _) = entry.phase, var wanted = spec.decodedConfiguration,
+            entry.spec.decodedConfiguration?.liveKeysChanged(in: wanted).isEmpty != true
         else { return true }
         guard let running = instances.configuration(of: process) else { return false }
         // Require a restart, because the instance's launcher holds a UDP port for as long as it runs, and the gateway needs that port.

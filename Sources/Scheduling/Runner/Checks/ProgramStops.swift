@@ -25,7 +25,7 @@ final class ProgramStop {
         send(.signal(SIGTERM, toGroup: false))
     }
 
-    fileprivate func send(_ request: ProgramRequest) {
+    fileprivate func send(_ request: ProgramControlMessage) {
         let bytes = request.encoded()
         mesh_send(connection, bytes, bytes.count, nil, 0)
     }

@@ -28,7 +28,7 @@ struct RunningCheck {
         let null = open("/dev/null", O_RDONLY | O_CLOEXEC)
         let file = mesh_memory_file("order")
         defer { for descriptor in [null, file, ends[1]] where descriptor >= 0 { close(descriptor) } }
-        let order = check.order.encoded()
+        let order = check.runRequest.encoded()
         guard null >= 0, file >= 0, mesh_pipe(&ends) == 0, write(file, order, order.count) == order.count
         else {
             let failure = RunnerFailure("cannot reach the launcher to run the health check", code: errno)
@@ -39,7 +39,7 @@ struct RunningCheck {
         output = ends[0]
         // The program's end of the pipe blocks when it is full, as programs expect.
         _ = fcntl(ends[1], F_SETFL, 0)
-        let request = ProgramRequest.begin.encoded()
+        let request = ProgramControlMessage.begin.encoded()
         mesh_send(connection, request, request.count, [file, null, ends[1], ends[1]], 4)
     }
 
@@ -78,7 +78,7 @@ struct RunningCheck {
 
     /// Kills the check's remaining processes.
     func end() {
-        let request = ProgramRequest.signal(SIGKILL, toGroup: true).encoded()
+        let request = ProgramControlMessage.signal(SIGKILL, toGroup: true).encoded()
         mesh_send(connection, request, request.count, nil, 0)
         close(connection)
         close(output)

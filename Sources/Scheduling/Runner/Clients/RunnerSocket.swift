@@ -25,7 +25,7 @@ enum RunnerSocket {
     static func server(at path: String) -> pid_t? {
         guard let socket = Socket.connected(to: path, isBlocking: false) else { return nil }
         defer { close(socket) }
-        return Socket.peer(of: socket)?.process ?? 0
+        return Socket.peerCredentials(of: socket)?.process ?? 0
     }
 }
 

@@ -14,7 +14,7 @@ enum CompiledFile {
         for name in FileBytes.names(in: files.directory(spec.workload)) where name.hasPrefix("config.yaml.") {
             unlink("\(files.directory(spec.workload))/\(name)")
         }
-        guard spec.typed?.workload == spec.workload else {
+        guard spec.decodedConfiguration?.workload == spec.workload else {
             return
         }
         let bundle =

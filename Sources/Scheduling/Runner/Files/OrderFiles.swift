@@ -49,7 +49,9 @@ struct OrderFiles {
 
     mutating func remove(_ key: String) {
         unsaved[key] = nil
-        if unlink(paths.orderFile(key, scope)) == 0 { Durable.syncName(paths.orderFile(key, scope)) }
+        if unlink(paths.orderFile(key, scope)) == 0 {
+            Durable.syncDirectoryEntry(paths.orderFile(key, scope))
+        }
     }
 
     mutating func retry(at now: MonotonicTime) {

@@ -9,7 +9,7 @@ import Workloads
 final class RuntimeRecovery {
     private let launch: Launch
     private let log: (String) -> Void
-    private var notice = DirectoryNotice(signal: SIGIO)
+    private var notice = DirectoryChangeNotifier(signal: SIGIO)
     /// When to check the socket and the lock.
     private var checkAt: MonotonicTime? = MonotonicTime(nanoseconds: 0)
     /// When to restart the launchers that haven't recreated their directories.

@@ -66,7 +66,8 @@ struct VolumeUses {
                 .flatMap { try? VolumeRecord(try CBOR(canonical: $0)) }
         }
         for volume in facts.volumes
-        where facts.details.record(of: volume) == nil && access(paths.frozenMark(of: volume), F_OK) == 0 {
+        where facts.details.record(of: volume) == nil && access(paths.frozenMarkerFile(of: volume), F_OK) == 0
+        {
             facts.volumes.remove(volume)
         }
     }
@@ -88,9 +89,9 @@ struct VolumeUses {
 
     /// Returns the machine's random ID, generating it on the first call. Returns 0 if the ID can't be stored.
     private static func machine(_ paths: MeshPaths) -> UInt64 {
-        if let known = FileBytes.text(paths.machineFile).flatMap({ UInt64($0) }) { return known }
+        if let known = FileBytes.text(paths.machineIDFile).flatMap({ UInt64($0) }) { return known }
         let drawn = UInt64.random(in: 1 ... .max)
-        return (try? FileBytes.replace(paths.machineFile, with: Array("\(drawn)".utf8))) == nil ? 0 : drawn
+        return (try? FileBytes.replace(paths.machineIDFile, with: Array("\(drawn)".utf8))) == nil ? 0 : drawn
     }
 
     /// Returns the directories that change when a volume is created, removed or refilled.

@@ -26,7 +26,7 @@ struct DomainManagerKeys {
     ///
     /// - Returns: the record if it is new and valid.
     mutating func hear(_ bytes: [UInt8], of host: String) -> ManagerRecord? {
-        guard heard[host] != bytes, WorkloadName.isLabel(host),
+        guard heard[host] != bytes, WorkloadName.isDNSLabel(host),
             heard.values.reduce(bytes.count, { $0 + $1.count }) <= Limits.managerRecordsBytesMaximum
         else { return nil }
         let record = verified(bytes, of: host)

@@ -73,7 +73,7 @@ final class HistoryFiles {
                 try makeOwnDirectory(paths.historyDirectory)
                 try makeOwnDirectory(directory)
             }
-            return FileBytes.replaceOrReuse("\(directory)/\(number)", with: bytes)
+            return FileBytes.replaceOrOverwrite("\(directory)/\(number)", with: bytes)
         } catch { return false }
     }
 

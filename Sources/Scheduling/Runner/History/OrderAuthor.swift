@@ -10,7 +10,7 @@ struct OrderAuthor {
     private(set) var command = "mesh"
 
     init(at socket: Int32) {
-        guard let (process, id) = Socket.peer(of: socket) else { return }
+        guard let (process, id) = Socket.peerCredentials(of: socket) else { return }
         func words(_ file: String) -> [String] {
             (FileBytes.read("/proc/\(process)/\(file)", limit: 1 << 18) ?? []).split(separator: 0)
                 .map { String(decoding: $0, as: UTF8.self) }

@@ -84,12 +84,14 @@ final class ImagePrefetcher {
         guard var fetch = fetches[name], let process = fetch.process else { return }
         ChildProcess.wait(for: process)
         (fetch.process, fetch.failures) = (nil, fetch.failures + 1)
-        fetch.due = MonotonicTime.current() + WorkloadSpec.Restart.pause(after: UInt64(fetch.failures) + 3)
+        fetch.due =
+            MonotonicTime.current()
+            + WorkloadSpec.RestartPolicy.restartDelay(after: UInt64(fetch.failures) + 3)
         fetches[name] = fetch
     }
 
     private func missingImages(of spec: WorkloadSpec) -> [String] {
-        spec.imageNames.filter { spec.storedImage($0, launch.files.paths) == nil }.map(\.familiar)
+        spec.imageNames.filter { spec.storedImage($0, launch.files.paths) == nil }.map(\.shortName)
     }
 }
 
@@ -108,11 +110,11 @@ extension WorkloadSpec {
 
     /// The reason why this host's CPU architecture can't run one of the spec's images, or nil if it can run all.
     var obstacleOfPlatform: String? {
-        let own: String = ImageProcessor.own
+        let own: String = ImageArchitecture.own
         for (name, origin) in imageOrigins.sorted(by: { $0.key < $1.key })
-        where !origin.hasOtherImage(for: own) && !ImageProcessor.runs(origin.architecture) {
+        where !origin.hasOtherImage(for: own) && !ImageArchitecture.canRun(origin.architecture) {
             let others: [String] = origin.platforms.isEmpty ? [origin.architecture] : origin.platforms
-            let title: String = (try? ImageName(parsing: name))?.familiar ?? name
+            let title: String = (try? ImageName(parsing: name))?.shortName ?? name
             return "the host is \(own), but \(title) is built for \(others.joined(separator: ", "))"
         }
         return nil
@@ -121,7 +123,7 @@ extension WorkloadSpec {
     /// Returns whether the workload writes to storage that stays on this host: a named volume, a host directory, or a volume that
     /// its image declares.
     func writesVolumes(_ paths: MeshPaths) -> Bool {
-        (typed?.images ?? []).contains { settings in
+        (decodedConfiguration?.images ?? []).contains { settings in
             let writes = settings.volumes.contains { volume in
                 if case .memory = volume.source { false } else { !volume.isReadOnly }
             }

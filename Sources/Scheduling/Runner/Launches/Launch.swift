@@ -63,7 +63,10 @@ struct Launch {
         _ = mesh_close_range(3, .max)
         // Fall back to `/` if the workload doesn't depend on its directory, because the user may have renamed that directory
         // since applying the project.
-        guard chdir(spec.directory) == 0 || spec.typed?.dependsOnDirectory == false && chdir("/") == 0 else {
+        guard
+            chdir(spec.directory) == 0
+                || spec.decodedConfiguration?.dependsOnWorkingDirectory == false && chdir("/") == 0
+        else {
             Launch.give("cannot change to directory \(spec.directory): \(String(cString: strerror(errno)))")
         }
         do throws(RunnerFailure) {

@@ -6,7 +6,7 @@ import SystemIO
 import Workloads
 
 struct PreparationRun {
-    let preparation: Preparation
+    let preparation: PreLaunchSetup
     let variables: CStrings
 
     /// Runs the preparation. Called in the forked process that then executes mesh-launch.
@@ -40,7 +40,7 @@ struct PreparationRun {
         if let directory = preparation.pidFile.map(Directory.parent(of:)),
             directory.hasPrefix("/run/") || directory.hasPrefix("/var/run/")
         {
-            try? make(Preparation.Directory(path: directory, mode: 0o755), account)
+            try? make(PreLaunchSetup.Directory(path: directory, mode: 0o755), account)
         }
         if !preparation.laterSteps.isEmpty { runLater(account) }
     }
@@ -99,7 +99,7 @@ struct PreparationRun {
     }
 
     private func make(
-        _ directory: Preparation.Directory, _ account: (user: uid_t, group: gid_t)?
+        _ directory: PreLaunchSetup.Directory, _ account: (user: uid_t, group: gid_t)?
     ) throws(RunnerFailure) {
         var path = ""
         let parts = directory.path.split(separator: "/")
@@ -124,7 +124,7 @@ struct PreparationRun {
     }
 
     private func run(
-        _ step: Preparation.Step, _ account: (user: uid_t, group: gid_t)?
+        _ step: PreLaunchSetup.Step, _ account: (user: uid_t, group: gid_t)?
     ) throws(RunnerFailure) {
         let child: pid_t? = ChildProcess.fork {
             if let account, !step.isPrivileged {

@@ -45,7 +45,9 @@ extension Runner {
         guard [old, new].allSatisfy({ $0.mayRunTwice && !$0.writesVolumes(paths) }) else { return false }
         // A program that runs outside an image may need exclusive use of any host file, so it overlaps only if its config demands
         // no downtime.
-        if old.imageNames.isEmpty || !old.programs.isEmpty { return new.placement.budget?.spared(of: 1) == 0 }
+        if old.imageNames.isEmpty || !old.programs.isEmpty {
+            return new.placement.budget?.maximumUnavailable(of: 1) == 0
+        }
         // Require different images, because with the same image the new instance would take over the files that the old one has
         // changed.
         let next = Set(new.imageNames.compactMap { new.storedImage($0, paths)?.digest ?? new.images[$0] })
@@ -72,8 +74,10 @@ extension Runner {
 extension WorkloadSpec {
     /// Whether the config allows two instances to run briefly on the same host.
     fileprivate var mayRunTwice: Bool {
-        guard let typed, !IdentityPattern.meshOwn.matches(workload) else { return false }
-        return !placement.endsFirst && !placement.isExclusive && !schedule.isSet && typed.publish.isEmpty
-            && typed.listen.isEmpty && typed.sockets.isEmpty && placement.data == DataSettings()
+        guard let decodedConfiguration, !IdentityPattern.meshOwn.matches(workload) else { return false }
+        return !placement.endsFirst && !placement.isExclusive && !schedule.isSet
+            && decodedConfiguration.publish.isEmpty
+            && decodedConfiguration.listen.isEmpty && decodedConfiguration.sockets.isEmpty
+            && placement.data == DataSettings()
     }
 }

@@ -182,17 +182,17 @@ extension Runner {
         for index in mounts.indices where mounts[index].files.flatMap({ placing?.hasLive($0) }) != true {
             mounts[index].files?.path = ""
         }
-        var variables: [String] = [mounts.variable].compactMap { $0 }
-        if spec.isProcessOne { variables.append("\(MeshPaths.processOneName)=1") }
+        var variables: [String] = [mounts.environmentEntry].compactMap { $0 }
+        if spec.runsAsProcessOne { variables.append("\(MeshPaths.processOneName)=1") }
         let host: String? = entry.placement.scope == .domain ? placing?.host : nil
-        if let own = spec.statement(ofInstance: entry.isExtra ? 0 : entry.slot.number, on: host) {
+        if let own = spec.addressInfo(ofInstance: entry.isExtra ? 0 : entry.slot.number, on: host) {
             variables.append(
-                "\(InstanceStatement.variableName)=\(String(decoding: own.encoded, as: UTF8.self))")
+                "\(InstanceAddressInfo.variableName)=\(String(decoding: own.encoded, as: UTF8.self))")
         }
         guard entry.placement.scope == .domain, case let names = spec.imageNames, !names.isEmpty else {
             return variables
         }
-        if names.allSatisfy({ spec.imageOrigins[$0.full] != nil }) {
+        if names.allSatisfy({ spec.imageOrigins[$0.fullName] != nil }) {
             variables.append("\(MeshPaths.exactImageName)=1")
         }
         if spec.placement.count == .eachHost, let host {
@@ -211,7 +211,7 @@ extension Runner {
             guard name.question != .health || supervisor.lasting.contains(process),
                 let path = instances.orders(of: process)
             else { throw RunnerFailure("the program has not started yet", fix: "") }
-            guard !FileBytes.isLocked(files.paths.pauseMark(of: process)) else {
+            guard !FileBytes.isLocked(files.paths.pauseMarkerFile(of: process)) else {
                 throw RunnerFailure("the program is paused for a snapshot", fix: "")
             }
             checks.add(try RunningCheck(wanted, of: name.slot, process, at: path), as: name)

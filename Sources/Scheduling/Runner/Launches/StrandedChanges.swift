@@ -41,11 +41,11 @@ final class StrandedChanges {
         placing.claimDeadline = until
         let names: Set<WorkloadName> = Set(slots.map(\.workload)).filter { name in
             now < until && supervisor.kept[Slot(name)] == nil
-                && access(paths.ownFilesMark(of: name), F_OK) == 0
+                && access(paths.localDataMarkerFile(of: name), F_OK) == 0
         }
         guard names != placing.facts.details.returning else { return }
         for name in placing.facts.details.returning.subtracting(names) {
-            unlink(paths.ownFilesMark(of: name))
+            unlink(paths.localDataMarkerFile(of: name))
         }
         (placing.facts.details.returning, placing.isOutdated) = (names, true)
     }

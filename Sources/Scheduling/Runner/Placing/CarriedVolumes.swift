@@ -24,15 +24,15 @@ final class CarriedVolumes {
         let spared = spec.frozenVolumes.filter { volume in
             var status = stat()
             return lstat("\(paths.volumesDirectory)/\(volume)", &status) == 0
-                || spec.typed?.writtenVolumes.contains(volume) == true
+                || spec.decodedConfiguration?.writableVolumes.contains(volume) == true
                 || [own, placing].contains {
                     $0?.works.values.contains { $0.volumes.contains(volume) } == true
                 }
         }
-        for file in spec.files where !spared.contains(spec.title(ofVolume: file.volume)) {
+        for file in spec.files where !spared.contains(spec.qualifiedName(ofVolume: file.volume)) {
             try put(file, of: spec.workload)
         }
-        volumes.formUnion(spec.generatedVolumes.map(spec.title(ofVolume:)))
+        volumes.formUnion(spec.generatedVolumes.map(spec.qualifiedName(ofVolume:)))
     }
 
     /// Finds the volumes that a previous runner wrote from orders. They are recognized by name, because only a runner gives such
@@ -40,7 +40,7 @@ final class CarriedVolumes {
     func load(_ supervisor: InstanceSupervisor) {
         let directory: String = paths.volumesDirectory
         let left: [String] = FileBytes.names(in: directory).flatMap { namespace in
-            FileBytes.names(in: "\(directory)/\(namespace)").filter(GeneratedVolume.isNameOfFile).map {
+            FileBytes.names(in: "\(directory)/\(namespace)").filter(GeneratedVolume.isGeneratedFileName).map {
                 "\(namespace)/\($0)"
             }
         }.filter { title in
@@ -48,7 +48,7 @@ final class CarriedVolumes {
             return lstat("\(directory)/\(title)", &status) == 0 && status.st_mode & S_IFMT == S_IFREG
         }
         let specs: [WorkloadSpec] = supervisor.kept.values.map(\.spec)
-        volumes = Set(left + specs.flatMap { $0.generatedVolumes.map($0.title(ofVolume:)) })
+        volumes = Set(left + specs.flatMap { $0.generatedVolumes.map($0.qualifiedName(ofVolume:)) })
     }
 
     /// Deletes unreferenced volumes, so that old secrets don't stay on disk. A reapplied order brings its
@@ -63,7 +63,7 @@ final class CarriedVolumes {
         }
         var unused: Set<String> = volumes
         for spec in ordered + supervisor.kept.values.map(\.spec) where !unused.isEmpty {
-            unused.subtract(spec.files.map { spec.title(ofVolume: $0.volume) } + spec.volumes)
+            unused.subtract(spec.files.map { spec.qualifiedName(ofVolume: $0.volume) } + spec.volumes)
         }
         for title in unused where access("\(paths.lineageDirectory)/\(title)", F_OK) != 0 {
             do throws(FileError) { _ = try removeTree("\(paths.volumesDirectory)/\(title)") } catch {
@@ -75,7 +75,7 @@ final class CarriedVolumes {
 
     /// Writes a file embedded in a deployment order to its volume, with the content, mode and (as root) owner that it had on the
     /// applying host.
-    private func put(_ file: CarriedFile, of workload: WorkloadName) throws(RunnerFailure) {
+    private func put(_ file: EmbeddedFile, of workload: WorkloadName) throws(RunnerFailure) {
         let path = paths.volumeDirectory(file.name, of: workload.namespace)
         let (mode, isRoot): (mode_t, Bool) = (mode_t(file.mode & 0o777), geteuid() == 0)
         if FileBytes.read(path, limit: file.content.count, followsLink: false) == file.content {
@@ -95,7 +95,7 @@ final class CarriedVolumes {
         // Use mode 0755, so that any user of an image may enter the volume's directories.
         for part in file.name.split(separator: "/").dropLast() {
             directory += part + "/"
-            if mkdir(directory, 0o755) == 0 { Durable.syncName(String(directory.dropLast())) }
+            if mkdir(directory, 0o755) == 0 { Durable.syncDirectoryEntry(String(directory.dropLast())) }
             var status = stat()
             guard lstat(String(directory.dropLast()), &status) == 0, status.st_mode & S_IFMT == S_IFDIR else {
                 throw RunnerFailure(

@@ -31,7 +31,7 @@ struct EligibilityCheck {
         {
             return obstacle
         }
-        for path in spec.paths where spec.needs(path: path) {
+        for path in spec.paths where spec.requiresExisting(path: path) {
             if case .described? = try? Device(parsing: path) {
                 if let obstacle = devices.obstacle(to: path, paths) { return obstacle }
             } else if access(path.hasPrefix("/") ? path : "\(spec.directory)/\(path)", F_OK) != 0 {
@@ -71,8 +71,10 @@ struct EligibilityCheck {
     private func obstacle(ofMounts spec: WorkloadSpec) -> String? {
         for mount in spec.mounts {
             guard let origin = mount.origin else { continue }
-            if mount.isFixed, origin.host != host { return "\(mount.wording) stays on \(origin.host)" }
-            let volume: String = spec.title(ofVolume: mount.volume)
+            if mount.pinsWorkloadToHost, origin.host != host {
+                return "\(mount.displayName) stays on \(origin.host)"
+            }
+            let volume: String = spec.qualifiedName(ofVolume: mount.volume)
             if mount.role == .data, origin.host == host, !origin.isOptional, spec.placement.home == host,
                 placing.facts.details.lineages?[volume] == nil,
                 access("\(paths.volumesDirectory)/\(volume)", F_OK) != 0,
@@ -83,7 +85,8 @@ struct EligibilityCheck {
         }
         // Refuse an order without mounts: an earlier release drops the mount roles when it signs an order, and the config's paths
         // may no longer hold the data.
-        guard spec.mounts.isEmpty, !spec.volumes.isEmpty, let named = spec.typed?.namedVolumes(),
+        guard spec.mounts.isEmpty, !spec.volumes.isEmpty,
+            let named = spec.decodedConfiguration?.namedVolumes(),
             spec.volumes.contains(where: {
                 !named.contains($0) && placing.facts.details.lineages?[$0]?.location.isEmpty != false
             })

@@ -25,7 +25,7 @@ final class FrozenReaders {
                 volumes[entry.slot] = volume
                 guard placing.facts.volumes.remove(volume) != nil else { continue }
                 try? makeOwnDirectory(placing.paths.volumeRecordsDirectory)
-                try? FileBytes.replace(placing.paths.frozenMark(of: volume), with: [])
+                try? FileBytes.replace(placing.paths.frozenMarkerFile(of: volume), with: [])
             }
         }
     }

@@ -52,7 +52,8 @@ final class GatewayReconciler {
         guard isOutdated else { return }
         isOutdated = false
         let standing = placings.flatMap(\.publishing).sorted { ($0.issuedAt, $0.key) < ($1.issuedAt, $1.key) }
-        let current = own.works[.gateway]?.isWanted == true ? own.order(of: .gateway)?.spec?.typed : nil
+        let current =
+            own.works[.gateway]?.isWanted == true ? own.order(of: .gateway)?.spec?.decodedConfiguration : nil
         let sites: [PlacementSettings] = placings.flatMap { placing in
             placing.works.values.filter {
                 !($0.placement.sites.isEmpty && $0.placement.claims.isEmpty) && placing.staysUp($0.workload)
@@ -77,8 +78,8 @@ final class GatewayReconciler {
             entry?.phase.process.flatMap { instances.path(GatewayPort.fileName, of: $0) }
             .flatMap { FileBytes.read($0, limit: Limits.configurationBytesMaximum, followsLink: false) }
             .flatMap { try? CBOR(canonical: $0) }.map(GatewayPort.list) ?? []
-        let ports = (entry?.spec.typed?.publish ?? []).map { line in
-            GatewayPort(line, result: tried.first { $0.line.hasSocket(of: line) }?.result)
+        let ports = (entry?.spec.decodedConfiguration?.publish ?? []).map { line in
+            GatewayPort(line, result: tried.first { $0.line.sharesSocket(of: line) }?.result)
         }
         if isNew {
             self.seen = seen

@@ -57,7 +57,7 @@ extension Placing {
         let names: [ImageName] = spec.imageNames
         let missing: [ImageName] = names.filter { spec.storedImage($0, paths) == nil }
         let isForeign = { (name: ImageName) in
-            spec.imageOrigins[name.full]?.hasOtherImage(for: ImageProcessor.own) == true
+            spec.imageOrigins[name.fullName]?.hasOtherImage(for: ImageArchitecture.own) == true
         }
         if missing.contains(where: isForeign) {
             facts.details.needsRegistry.insert(spec.workload)
@@ -108,7 +108,7 @@ extension Placing {
         }
         guard !owners.isEmpty else { return [:] }
         var homes: [String: Set<String>] = [:]
-        for volume in spec.untiedVolumes {
+        for volume in spec.volumesNotPinningHost {
             for owner in owners where owner.volumes.contains(volume) {
                 homes[volume, default: []].insert(owner.home)
             }

@@ -21,8 +21,8 @@ struct StartupHold {
     {
         if slots == nil {
             slots = supervisor.kept.values.filter {
-                $0.placement.scope == .domain && !$0.slot.workload.isOfMesh && !$0.isRunning
-                    && $0.spec.typed.map { $0.isServer || !$0.publish.isEmpty } != false
+                $0.placement.scope == .domain && !$0.slot.workload.isSystemWorkload && !$0.isRunning
+                    && $0.spec.decodedConfiguration.map { $0.isServer || !$0.publish.isEmpty } != false
             }.map(\.slot)
             end = slots == [] ? nil : now + StartupHold.waitMaximum
         }

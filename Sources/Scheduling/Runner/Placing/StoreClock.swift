@@ -36,7 +36,7 @@ struct StoreClock {
     mutating func noteWrite(at now: WallTime) {
         guard now.seconds - latest >= StoreClock.noteIntervalSeconds else { return }
         latest = now.seconds
-        _ = FileBytes.replaceOrReuse(path, with: Array(String(latest).utf8))
+        _ = FileBytes.replaceOrOverwrite(path, with: Array(String(latest).utf8))
     }
 
     mutating func forget() { (latest, startsEmpty) = (0, false) }

@@ -45,7 +45,7 @@ extension MeshPaths {
     /// runner is running.
     var withDomain: MeshPaths {
         var paths = self
-        if SharedDirectory.isReached(MeshPaths.systemNodeDirectory, by: nodeDirectory) {
+        if SharedDirectory.isNonRootDirectory(MeshPaths.systemNodeDirectory, by: nodeDirectory) {
             paths.domain = MeshPaths.systemDomain
         }
         return paths

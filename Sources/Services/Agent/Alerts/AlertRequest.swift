@@ -142,7 +142,7 @@ struct AlertRequest {
 
     /// Formats a date according to RFC 5322.
     private static func date(_ time: WallTime) -> String {
-        let date = WallTime.civil(daysSinceEpoch: time.seconds / 86_400)
+        let date = WallTime.civilDate(daysSinceEpoch: time.seconds / 86_400)
         let months = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"]
         return
             "\(date.day) \(months[Int(date.month) - 1]) \(date.year) \(time.shortText.dropFirst(11).dropLast()) +0000"

@@ -15,9 +15,10 @@ struct DomainTroubles {
 
     /// Writes the current problems to the file. Their causes are omitted from the texts, because they may name a user's files.
     mutating func note(_ groups: [VolumeGroup], _ view: VolumeView, _ domain: DomainHosts) throws {
-        guard MonotonicTime.awakeMilliseconds() >= nextLookAt, let own = view.status(of: view.list.host)
+        guard MonotonicTime.millisecondsExcludingSuspend() >= nextLookAt,
+            let own = view.status(of: view.list.host)
         else { return }
-        nextLookAt = MonotonicTime.awakeMilliseconds() + DomainTroubles.intervalMilliseconds
+        nextLookAt = MonotonicTime.millisecondsExcludingSuspend() + DomainTroubles.intervalMilliseconds
         var troubles: [Trouble] = []
         // Only the first live host reports the services that no host runs, so that each is reported once.
         if view.hosts.first(where: { $0.isAlive && $0.hostStatus.details.lineages != nil })?.hostStatus.host

@@ -56,7 +56,7 @@ final class RelayConnection {
     /// - Parameter scratch: a buffer for bytes in transit; its content isn't needed afterwards.
     func proceed(_ socket: Int32, _ events: UInt32, _ scratch: UnsafeMutableRawBufferPointer) -> State {
         guard isConnected else {
-            isConnected = Socket.failure(of: callee.socket) == 0
+            isConnected = Socket.pendingError(of: callee.socket) == 0
             return isConnected ? .goesOn : .failed
         }
         let isClient = socket == client.socket

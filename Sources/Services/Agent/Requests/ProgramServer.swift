@@ -27,7 +27,7 @@ final class ProgramServer {
     init(_ query: HostQuery, _ server: QueryServer) throws {
         guard let workload = query.name, let instance = query.details["instance"].text,
             let order = query.details["order"].text.flatMap({ [UInt8](hex: $0) }).flatMap({
-                try? ProgramOrder(canonical: $0, needsWords: query.kind == .exec)
+                try? ProgramExecRequest(canonical: $0, needsWords: query.kind == .exec)
             })
         else { throw HostMessage.unexpected }
         // If the instance is given by ID, it must belong to the workload for which the caller is authorized.
@@ -51,7 +51,7 @@ final class ProgramServer {
         try start(query, order, in: instance)
     }
 
-    private func start(_ query: HostQuery, _ order: ProgramOrder, in instance: String) throws {
+    private func start(_ query: HostQuery, _ order: ProgramExecRequest, in instance: String) throws {
         var words = [try ProgramSearch.installed(), query.kind.rawValue, "--local"].map { Array($0.utf8) }
         var variables: [[UInt8]] = []
         // Pass the request in an in-memory file, because its variables may be secrets.
@@ -106,8 +106,8 @@ final class ProgramServer {
         guard let text = query.details["spec"].text else { return nil }
         // The spec must be for the workload that the query names, because the caller's key was checked only for that name.
         guard let bytes = [UInt8](hex: text), let spec = try? WorkloadSpec(canonical: bytes),
-            spec.workload.description == query.name, spec.typed?.workload == spec.workload,
-            spec.files.allSatisfy({ GeneratedVolume.isNameOfFile($0.name) })
+            spec.workload.description == query.name, spec.decodedConfiguration?.workload == spec.workload,
+            spec.files.allSatisfy({ GeneratedVolume.isGeneratedFileName($0.name) })
         else { throw HostMessage.unexpected }
         sentFiles = spec.files.map { server.paths.volumeDirectory($0.name, of: spec.workload.namespace) }
         return try InheritedFile(bytes)

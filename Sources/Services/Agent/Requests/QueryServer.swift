@@ -14,7 +14,7 @@ import Workloads
 final class QueryServer {
     let link: HostLink
     let paths: MeshPaths
-    private var checkedAt = MonotonicTime.awakeMilliseconds()
+    private var checkedAt = MonotonicTime.millisecondsExcludingSuspend()
 
     init(_ link: HostLink, _ paths: MeshPaths) {
         self.link = link
@@ -86,11 +86,11 @@ final class QueryServer {
 
     /// Throws if the caller's operator key was revoked or has expired. The check runs at most once a second.
     func checkKey() throws {
-        guard MonotonicTime.awakeMilliseconds() - checkedAt >= 1_000 else { return }
+        guard MonotonicTime.millisecondsExcludingSuspend() - checkedAt >= 1_000 else { return }
         let before = link.peer.operates
         try link.checkPeer(paths)
         guard link.peer.operates == before else { throw refusal() }
-        checkedAt = MonotonicTime.awakeMilliseconds()
+        checkedAt = MonotonicTime.millisecondsExcludingSuspend()
     }
 
     /// Sleeps for `milliseconds`, and exits the process if the caller disconnects.

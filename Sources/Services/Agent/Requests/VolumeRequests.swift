@@ -55,7 +55,9 @@ final class VolumeRequests {
         -> VolumeGroup
     {
         var found: VolumeGroup?
-        hosts.runner.wait(deadline: MonotonicTime.awakeMilliseconds() + Self.orderTimeoutMilliseconds) {
+        hosts.runner.wait(
+            deadline: MonotonicTime.millisecondsExcludingSuspend() + Self.orderTimeoutMilliseconds
+        ) {
             found = try? hosts.group(withVolume: volume)
             return found.map(isExpected) ?? false
         }
@@ -207,7 +209,7 @@ final class VolumeRequests {
                 throw CommandError(failure, fix: "\(member.spec.workload) needs this device")
             }
             if let path = member.spec.paths.first(where: {
-                $0.hasPrefix("/") && member.spec.needs(path: $0) && FileStatus($0) == nil
+                $0.hasPrefix("/") && member.spec.requiresExisting(path: $0) && FileStatus($0) == nil
             }) {
                 throw CommandError(
                     "\(path) does not exist, but \(member.spec.workload) mounts it",

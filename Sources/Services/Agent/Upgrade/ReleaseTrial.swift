@@ -43,12 +43,12 @@ struct ReleaseTrial {
     }
 
     private func run(_ programs: [(ReleaseFile, [String])], variables: [String]) throws(CommandError) {
-        let deadline: Int = MonotonicTime.awakeMilliseconds() + 60_000
+        let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + 60_000
         for (file, arguments) in programs {
             // Go through a shell, so that `env` doesn't mistake a path that contains `=` for a variable.
             let run: ToolRun = try ToolRun.run(
                 ["env"] + variables + ["sh", "-c", "exec \"$@\"", "sh", file.path(in: directory)] + arguments,
-                hasStalled: { MonotonicTime.awakeMilliseconds() > deadline })
+                hasStalled: { MonotonicTime.millisecondsExcludingSuspend() > deadline })
             guard !run.hasSucceeded else { continue }
             let said: String = run.errorOutput.split(separator: "\n").joined(separator: " ")
             throw CommandError(

@@ -170,9 +170,9 @@ struct RunningSidecar {
 
 /// Polls until `isSo` returns true. Returns false on timeout.
 package func waitUntil(seconds: Int, _ isSo: () -> Bool) -> Bool {
-    let deadline = MonotonicTime.awakeMilliseconds() + seconds * 1_000
+    let deadline = MonotonicTime.millisecondsExcludingSuspend() + seconds * 1_000
     while !isSo() {
-        guard MonotonicTime.awakeMilliseconds() < deadline else { return false }
+        guard MonotonicTime.millisecondsExcludingSuspend() < deadline else { return false }
         usleep(20_000)
     }
     return true

@@ -91,7 +91,7 @@ package struct UpgradeService {
     /// Streams the upgrade's reports until the final one. `null` is sent as a keep-alive while the work continues.
     private func follow(_ request: UpgradeRequest, _ send: (JSON) throws -> Void) throws {
         var sent = request.skip
-        var sentAt = MonotonicTime.awakeMilliseconds()
+        var sentAt = MonotonicTime.millisecondsExcludingSuspend()
         while true {
             let isOver = !isUnderWay
             let reports = (FileBytes.read(reportsFile, limit: 16 << 20) ?? []).split(separator: 10)
@@ -104,9 +104,9 @@ package struct UpgradeService {
                     HostUpgrade.failure(
                         CommandError("the upgrade was interrupted", fix: "run this command again")))
             }
-            if MonotonicTime.awakeMilliseconds() - sentAt > 1_000 {
+            if MonotonicTime.millisecondsExcludingSuspend() - sentAt > 1_000 {
                 try send(.null)
-                sentAt = MonotonicTime.awakeMilliseconds()
+                sentAt = MonotonicTime.millisecondsExcludingSuspend()
             }
             usleep(50_000)
         }

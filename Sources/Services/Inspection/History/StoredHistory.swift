@@ -72,7 +72,7 @@ extension ImageHost {
 extension StoredHistory.Event {
     /// Returns whether `text` matches the event's workload, as a name, `NAMESPACE/NAME`, `NAMESPACE/*` or a namespace.
     package func isAbout(_ text: String) -> Bool {
-        let name = MeshNames.dashed(text)
+        let name = MeshNames.replacingUnderscores(text)
         let space = name.hasSuffix("/*") ? String(name.dropLast(2)) : name
         return !entry.name.isEmpty
             && (entry.name == name || entry.name.hasSuffix("/" + name) || entry.name.hasPrefix(space + "/"))

@@ -80,7 +80,7 @@ final class DomainLogs {
 
     /// Prints the queued lines in time order, and returns whether a recent line is being held back.
     private func printEarliest(holds: Bool, to output: LogsReport.Output) throws -> Bool {
-        let now = MonotonicTime.awakeMilliseconds()
+        let now = MonotonicTime.millisecondsExcludingSuspend()
         let fresh = Array(
             WallTime(milliseconds: WallTime.current().milliseconds - Int64(DomainLogs.holdMilliseconds))
                 .rfc3339.utf8)

@@ -80,13 +80,13 @@ package final class HostLogs {
     /// Checks for new lines, and every 500 ms for new instances.
     func wake() {
         output.wake()
-        if MonotonicTime.awakeMilliseconds() >= nextCheckAt {
+        if MonotonicTime.millisecondsExcludingSuspend() >= nextCheckAt {
             for directory in newDirectories() { output.add(directory) }
         }
     }
 
     private func newDirectories() -> [OutputDirectory] {
-        nextCheckAt = MonotonicTime.awakeMilliseconds() + 500
+        nextCheckAt = MonotonicTime.millisecondsExcludingSuspend() + 500
         let known = Set(directories.map(\.path))
         let candidates = OutputDirectory.all(in: paths).filter {
             !known.contains($0.path) && selection.matches($0.workload) && covers($0.workload)
@@ -115,7 +115,7 @@ package final class HostLogs {
     }
 
     package func serve(send: ([UInt8]) throws -> Void, pause: (_ milliseconds: Int) throws -> Void) throws {
-        var (told, pausesAt, hasSent, sentAt) = (0, 0, false, MonotonicTime.awakeMilliseconds())
+        var (told, pausesAt, hasSent, sentAt) = (0, 0, false, MonotonicTime.millisecondsExcludingSuspend())
         while true {
             let isWritten = isWritten
             let time = WallTime.current().rfc3339
@@ -125,20 +125,20 @@ package final class HostLogs {
             told = origins.count
             while let batch = batch() {
                 try send(batch)
-                (hasSent, sentAt) = (true, MonotonicTime.awakeMilliseconds())
+                (hasSent, sentAt) = (true, MonotonicTime.millisecondsExcludingSuspend())
             }
-            if hasSent || MonotonicTime.awakeMilliseconds() >= pausesAt {
+            if hasSent || MonotonicTime.millisecondsExcludingSuspend() >= pausesAt {
                 let state = JSON.object([
                     "written": .bool(isWritten), "missed": .bool(hasMissed), "time": .text(time),
                 ])
                 try send([LogFrame.pause.rawValue] + state.bytes)
-                pausesAt = MonotonicTime.awakeMilliseconds() + 1_000
+                pausesAt = MonotonicTime.millisecondsExcludingSuspend() + 1_000
                 hasSent = false
             }
             guard selection.follows else { return }
             // Poll quiet logs less often, because a host may serve hundreds. The interval stays below the time for which the
             // reader holds a line.
-            try pause(MonotonicTime.awakeMilliseconds() - sentAt > 2_000 ? 200 : 50)
+            try pause(MonotonicTime.millisecondsExcludingSuspend() - sentAt > 2_000 ? 200 : 50)
             wake()
         }
     }

@@ -30,7 +30,7 @@ final class LogStream {
 
     func add(_ line: OutputLine, from number: Int) {
         guard origins.indices.contains(number) else { return }
-        if queue.isEmpty { (queue, arrivedAt) = ([], MonotonicTime.awakeMilliseconds()) }
+        if queue.isEmpty { (queue, arrivedAt) = ([], MonotonicTime.millisecondsExcludingSuspend()) }
         queue.append((line, origins[number]))
     }
 

@@ -25,9 +25,9 @@ struct ManagedWatch {
 
     mutating func goesOn() -> Bool {
         guard isActive else { return false }
-        if MonotonicTime.awakeMilliseconds() > last.at + 1_000 {
+        if MonotonicTime.millisecondsExcludingSuspend() > last.at + 1_000 {
             let isKept = (try? isKept()) ?? last.answer
-            last = (isKept, MonotonicTime.awakeMilliseconds())
+            last = (isKept, MonotonicTime.millisecondsExcludingSuspend())
         }
         return last.answer
     }

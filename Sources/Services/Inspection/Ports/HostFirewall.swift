@@ -95,9 +95,9 @@ struct HostFirewall {
             let program = ProgramSearch.find(
                 name, directory: "/", searchPath: "/usr/local/sbin:/usr/sbin:/sbin:/usr/bin")
         else { return nil }
-        let deadline: Int = MonotonicTime.awakeMilliseconds() + 10_000
+        let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + 10_000
         let run: ToolRun? = try? ToolRun.run(
-            [program] + arguments, hasStalled: { MonotonicTime.awakeMilliseconds() > deadline })
+            [program] + arguments, hasStalled: { MonotonicTime.millisecondsExcludingSuspend() > deadline })
         return run?.hasSucceeded == true ? run?.output : nil
     }
 

@@ -39,11 +39,11 @@ enum PortProbe {
                 if let socket { waiting.append((group, socket)) }
             }
         }
-        let deadline: Int = MonotonicTime.awakeMilliseconds() + timeoutMilliseconds
+        let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + timeoutMilliseconds
         while !waiting.isEmpty {
             // Poll the sockets, because the reply to the SYN is dropped and so doesn't wake the process.
             usleep(2_000)
-            let isLate: Bool = MonotonicTime.awakeMilliseconds() > deadline
+            let isLate: Bool = MonotonicTime.millisecondsExcludingSuspend() > deadline
             for (group, socket) in waiting where mesh_handshake_was_answered(socket) != 0 {
                 answered.insert(group)
             }

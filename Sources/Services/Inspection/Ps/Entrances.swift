@@ -12,7 +12,7 @@ struct Entrances {
     var text: String { (sites + ports).joined(separator: ", ") }
 
     init(_ spec: WorkloadSpec) {
-        ports = ((spec.typed?.publish ?? []) + spec.published).map { published in
+        ports = ((spec.decodedConfiguration?.publish ?? []) + spec.published).map { published in
             let address: String = published.address.map { $0.isIPv4 ? "\($0):" : "[\($0)]:" } ?? ""
             return
                 "\(address)\(published.port.port)->\(ServicePort(published.target, published.port.protocol))"

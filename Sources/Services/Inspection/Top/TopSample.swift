@@ -41,7 +41,8 @@ struct TopSample {
         let host = HostFigures(paths)
         return zip(instances, answers).map { instance, answer in
             var sample = TopSample(
-                instance, metrics: (try? answer.get())?.text ?? "", at: MonotonicTime.awakeMilliseconds())
+                instance, metrics: (try? answer.get())?.text ?? "",
+                at: MonotonicTime.millisecondsExcludingSuspend())
             sample.program = ProgramFigures(instance, host)
             return sample
         }

@@ -127,10 +127,10 @@ package struct CertificateOrder {
         for (key, value) in site.variables { setenv(key, value, 1) }
         setenv("HOME", scratch.path, 1)
         if let roots { setenv("LEGO_CA_CERTIFICATES", roots, 1) }
-        let deadline = MonotonicTime.awakeMilliseconds() + CertificateOrder.timeoutMilliseconds
+        let deadline = MonotonicTime.millisecondsExcludingSuspend() + CertificateOrder.timeoutMilliseconds
         let run = try ToolRun.run(
             [lego] + (isFifth ? ["run"] + words : words + ["run"]),
-            hasStalled: { MonotonicTime.awakeMilliseconds() > deadline })
+            hasStalled: { MonotonicTime.millisecondsExcludingSuspend() > deadline })
         guard run.hasSucceeded else {
             throw failure(String(decoding: run.output, as: UTF8.self) + run.errorOutput)
         }

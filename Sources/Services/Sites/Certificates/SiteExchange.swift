@@ -67,8 +67,8 @@ package struct SiteExchange {
     {
         let exchange = try SiteExchange(with: peer, paths)
         let request = try exchange.take(bytes)
-        let deadline = MonotonicTime.awakeMilliseconds() + timeoutMilliseconds
-        while !request.awaited.isEmpty, MonotonicTime.awakeMilliseconds() < deadline {
+        let deadline = MonotonicTime.millisecondsExcludingSuspend() + timeoutMilliseconds
+        while !request.awaited.isEmpty, MonotonicTime.millisecondsExcludingSuspend() < deadline {
             let latest = try SiteExchange(with: peer, paths)
             if let status = SiteStatus(paths), latest.commonDigest == request.awaited,
                 status.domainPlan == latest.plan.digest(.domain), status.store == latest.store.digest

@@ -12,8 +12,8 @@ import Workloads
 
 /// A task of the site agent that runs in a child process, so that a slow host or certificate authority blocks nothing else.
 final class SiteJob {
-    /// The job's start time, from `MonotonicTime.awakeMilliseconds`.
-    let begin = MonotonicTime.awakeMilliseconds()
+    /// The job's start time, from `MonotonicTime.millisecondsExcludingSuspend`.
+    let begin = MonotonicTime.millisecondsExcludingSuspend()
     private var process: pid_t?
     private var pipe: [Int32] = [-1, -1]
 

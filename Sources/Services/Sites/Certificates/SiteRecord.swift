@@ -57,8 +57,8 @@ package struct SiteRecord: Equatable {
     /// Decodes a record. Ignores extra entries in both lists, because later versions may append to them.
     init?(_ item: CBOR) {
         guard let fields = try? CBORFields(array: item) else { return nil }
-        let texts = fields.understood(0, as: \.asText)
-        let numbers = fields.understood(1, as: \.asUnsigned)
+        let texts = fields.parsableElements(0, as: \.asText)
+        let numbers = fields.parsableElements(1, as: \.asUnsigned)
         guard texts.count >= 8, numbers.count >= 6, let kind = Kind(rawValue: texts[0]), numbers[0] < 1 << 62,
             numbers[1...5].allSatisfy({ $0 < 1 << 40 })
         else { return nil }

@@ -26,14 +26,14 @@ struct CaddyRoute {
         if !site.path.isEmpty || site.isExact {
             let own = site.isExact ? [site.path.isEmpty ? "/" : site.path] : [site.path, site.path + "/*"]
             matches = [host.adding(["path": .texts(own + (route.login == nil ? [] : ["/oauth2/*"]))])]
-            if site.isGuarded {
+            if site.hasAccessControl {
                 matches.append(host.adding(["path_regexp": .object(["pattern": .text(servletPattern)])]))
             }
         }
         let steps: [JSON] =
             [.route(nil, [CaddyRoute.anonymity])] + networks + password + login + stripping + calls
         let handler: JSON =
-            site.isClosed
+            site.deniesAllClients
             ? .response(403, body: "This address is closed, since its guard can't be followed.\n")
             : .handler("subroute", ["routes": .list(steps)])
         return JSON.route(nil, [handler]).adding(["match": .list(matches)])

@@ -59,8 +59,9 @@ struct SiteServer {
         let row = try runner.list().first { $0.workload == .sites }
         let standing = try DomainHosts(own: runner).order(of: .sites)?.spec
         let isUp: Bool = row?.state == .running || row?.state == .ending
-        let held: [ServicePort] = isUp ? standing?.typed?.publish.map(\.port) ?? [] : []
-        let gateway = StoredOrders.order(PlacementOrder.key(of: .gateway), .host, in: paths)?.spec?.typed
+        let held: [ServicePort] = isUp ? standing?.decodedConfiguration?.publish.map(\.port) ?? [] : []
+        let gateway = StoredOrders.order(PlacementOrder.key(of: .gateway), .host, in: paths)?.spec?
+            .decodedConfiguration
         let (ports, obstacles) = SiteController.ports(
             of: plan, held: held, gateway: gateway?.publish ?? [], obstacle: obstacle)
         blocked = Dictionary(

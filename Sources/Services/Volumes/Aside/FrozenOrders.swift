@@ -21,9 +21,9 @@ package enum FrozenOrders {
     /// Returns the volumes that `spec` uses without being pinned to their host, and that it writes or another order owns. The
     /// remaining volumes are read-only and retain their embedded files.
     static func liveVolumes(of spec: WorkloadSpec, among works: [PlacedList.Work]) -> Set<String> {
-        spec.untiedVolumes.filter { volume in
+        spec.volumesNotPinningHost.filter { volume in
             works.contains { $0.workload != spec.workload && $0.volumes.contains(volume) }
-                || spec.typed?.writtenVolumes.contains(volume) == true
+                || spec.decodedConfiguration?.writableVolumes.contains(volume) == true
         }
     }
 
@@ -35,7 +35,7 @@ package enum FrozenOrders {
         guard !live.isEmpty else { return spec }
         var next = spec
         next.statedLaunchVersion = spec.launchVersion
-        next.files.removeAll { live.contains(spec.title(ofVolume: $0.volume)) }
+        next.files.removeAll { live.contains(spec.qualifiedName(ofVolume: $0.volume)) }
         let owners = works.filter {
             $0.workload != spec.workload && $0.volumes.contains(where: live.contains)
         }
@@ -94,11 +94,11 @@ package enum FrozenOrders {
 
     /// Sets aside the directories that the runner has marked as frozen, once no program reads them.
     package static func setDirectoriesAside(_ paths: MeshPaths) throws {
-        for volume in ManagedVolume.all(in: paths) where FileStatus(paths.frozenMark(of: volume.title)) != nil
-        {
+        for volume in ManagedVolume.all(in: paths)
+        where FileStatus(paths.frozenMarkerFile(of: volume.title)) != nil {
             guard VolumeRecords(paths: paths).record(of: volume.title) == nil,
                 VolumeWriters(of: [volume.title], in: paths, withReaders: true).launches.isEmpty,
-                FileStatus(paths.frozenMark(of: volume.title)) != nil
+                FileStatus(paths.frozenMarkerFile(of: volume.title)) != nil
             else { continue }
             try volume.setAside(paths)
         }

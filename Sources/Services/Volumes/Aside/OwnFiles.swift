@@ -101,9 +101,9 @@ package struct OwnFiles: Equatable {
         let paths: MeshPaths = .current()
         for name in StoredOrders.specs(in: paths).keys {
             if movable.contains(name.description), !all(of: name, paths).isEmpty {
-                try? FileBytes.replace(paths.ownFilesMark(of: name), with: [])
+                try? FileBytes.replace(paths.localDataMarkerFile(of: name), with: [])
             } else {
-                unlink(paths.ownFilesMark(of: name))
+                unlink(paths.localDataMarkerFile(of: name))
             }
         }
         exit(0)

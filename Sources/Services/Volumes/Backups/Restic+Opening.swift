@@ -65,8 +65,8 @@ extension Restic {
     /// first waits `wait` seconds for its turn.
     private func make(afterSeconds wait: Int) throws {
         guard let directory else {
-            let deadline = MonotonicTime.awakeMilliseconds() + wait * 1_000
-            while MonotonicTime.awakeMilliseconds() < deadline {
+            let deadline = MonotonicTime.millisecondsExcludingSuspend() + wait * 1_000
+            while MonotonicTime.millisecondsExcludingSuspend() < deadline {
                 sleep(2)
                 if (try? identity(by: command)) != nil { return }
             }

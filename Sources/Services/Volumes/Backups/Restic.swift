@@ -158,7 +158,7 @@ final class Restic {
         _ words: [String], in directory: String = "/", writingTo only: String? = nil, waitingSeconds: Int
     ) throws -> [UInt8]? {
         let takesLock = !words.contains("--no-lock")
-        let deadline = MonotonicTime.awakeMilliseconds() + waitingSeconds * 1_000
+        let deadline = MonotonicTime.millisecondsExcludingSuspend() + waitingSeconds * 1_000
         // Retry a few times even if no lock is visible, because two hosts that collide both withdraw their locks.
         var triesWithoutLock = 3
         while true {
@@ -171,7 +171,7 @@ final class Restic {
                 throw failure
             }
             if takesLock, (try? command.run(["list", "locks", "--no-lock"]))?.isEmpty == false {
-                guard MonotonicTime.awakeMilliseconds() < deadline else { return nil }
+                guard MonotonicTime.millisecondsExcludingSuspend() < deadline else { return nil }
             } else {
                 triesWithoutLock -= 1
                 guard triesWithoutLock > 0 else { throw failure }

@@ -57,7 +57,7 @@ struct RestoreCheck {
         guard var original = spec.readConfiguration() else {
             throw CommandError("cannot read the config of \(spec.workload)", fix: "apply it again")
         }
-        let leader: String? = original.leader?.name
+        let leader: String? = original.primaryProgram?.name
         nameMounts(in: &original.image, of: "")
         for (index, program) in original.programs.enumerated() {
             nameMounts(in: &original.programs[index].image, of: program.name == leader ? "" : program.name)
@@ -100,8 +100,8 @@ struct RestoreCheck {
     /// read-only host directory.
     private func nameMounts(in image: inout ImageSettings, of program: String) {
         guard !image.name.isEmpty else { return }
-        for mount in spec.mounts where mount.isRedirected && mount.program == program && mount.subpath.isEmpty
-        {
+        for mount in spec.mounts
+        where mount.isBackedByImplicitVolume && mount.program == program && mount.subpath.isEmpty {
             image.volumes.removeAll { $0.target == mount.target }
             image.volumes.append(Volume(.named(mount.volume), at: mount.target, isReadOnly: mount.isReadOnly))
         }
@@ -159,9 +159,9 @@ struct RestoreCheck {
         for check in RestoreCheck.checks(of: spec) {
             let duration =
                 check.startPeriod.milliseconds + UInt64(check.retries) * check.interval.milliseconds
-            let deadline = MonotonicTime.awakeMilliseconds() + 120_000 + Int(clamping: duration)
+            let deadline = MonotonicTime.millisecondsExcludingSuspend() + 120_000 + Int(clamping: duration)
             while let illness = ask(check) {
-                guard !hasEnded(), MonotonicTime.awakeMilliseconds() < deadline else {
+                guard !hasEnded(), MonotonicTime.millisecondsExcludingSuspend() < deadline else {
                     return "its health check failed: \(illness)"
                 }
                 usleep(500_000)
@@ -173,7 +173,7 @@ struct RestoreCheck {
     private func ask(_ check: HealthCheck) -> String? {
         let child = try? Child {
             let socket = try OrdersSocket(of: name.description, in: paths)
-            var run = try OrderedRun(check.order, isInteractive: false, at: socket)
+            var run = try OrderedRun(check.runRequest, isInteractive: false, at: socket)
             return try run.run() == .program(waitStatus: 0)
         }
         guard let child else { return "cannot start a process" }
@@ -216,8 +216,10 @@ private final class Child {
     }
 
     func wait(milliseconds: Int) {
-        let begin = MonotonicTime.awakeMilliseconds()
-        while status == nil, MonotonicTime.awakeMilliseconds() - begin < milliseconds { usleep(20_000) }
+        let begin = MonotonicTime.millisecondsExcludingSuspend()
+        while status == nil, MonotonicTime.millisecondsExcludingSuspend() - begin < milliseconds {
+            usleep(20_000)
+        }
     }
 
     func end() {

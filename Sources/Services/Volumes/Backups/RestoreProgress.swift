@@ -7,7 +7,7 @@ import SystemIO
 package final class RestoreProgress {
     private let directory: String
     private var free: Int
-    private var progress = TransferProgress("restored", at: MonotonicTime.awakeMilliseconds())
+    private var progress = TransferProgress("restored", at: MonotonicTime.millisecondsExcludingSuspend())
 
     package init(into directory: String, expecting bytes: Int? = nil) {
         self.directory = directory
@@ -18,7 +18,7 @@ package final class RestoreProgress {
     /// Samples the free disk space, and sends a progress notice if one is due.
     package func report() {
         let now: Int = min(free, DiskSpace.room(at: directory) ?? free)
-        if now < free, let line = progress.add(free - now, at: MonotonicTime.awakeMilliseconds()) {
+        if now < free, let line = progress.add(free - now, at: MonotonicTime.millisecondsExcludingSuspend()) {
             Notices.send(line)
         }
         free = now

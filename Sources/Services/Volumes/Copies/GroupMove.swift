@@ -49,7 +49,7 @@ package struct GroupMove {
     private static func tie(of group: VolumeGroup, to home: HostStatus, _ paths: MeshPaths) -> CommandError? {
         if let mount = group.fixedMount {
             return CommandError(
-                "\(group.title) stays on \(group.home) with \(mount.wording), which cannot be moved",
+                "\(group.title) stays on \(group.home) with \(mount.displayName), which cannot be moved",
                 fix: mount.role == .local
                     ? "mesh plan shows why that mount is local"
                     : "upgrade all hosts, and apply its file again"
@@ -79,7 +79,7 @@ package struct GroupMove {
         let begin: Int = try takeSteps(MoveController(group, to: host, returns: returns))
         try awaitStart()
         guard host != group.home else { return OutcomeText("stored on \(host)", json: "is on \(host)") }
-        let away = Amount.duration(milliseconds: MonotonicTime.awakeMilliseconds() - begin)
+        let away = Amount.duration(milliseconds: MonotonicTime.millisecondsExcludingSuspend() - begin)
         let moved: OutcomeText = OutcomeText(
             "moved to \(host) with its data", json: "has moved to \(host) with its data")
         guard !group.members.allSatisfy(\.isStopped) else { return moved }
@@ -114,7 +114,7 @@ package struct GroupMove {
     }
 
     /// Runs the controller's steps to completion. Returns the time at which the group was stopped, from
-    /// `MonotonicTime.awakeMilliseconds`.
+    /// `MonotonicTime.millisecondsExcludingSuspend`.
     private func takeSteps(_ first: MoveController) throws -> Int {
         var controller: MoveController = first
         let volume: String = group.volumes[0]
@@ -145,7 +145,7 @@ package struct GroupMove {
                 case .stop(let current):
                     // Ignore termination signals from here on, because Ctrl-C could leave the service stopped.
                     handlers = [SIGINT, SIGHUP, SIGTERM].map { ($0, signal($0, SIG_IGN)) }
-                    stoppedAt = MonotonicTime.awakeMilliseconds()
+                    stoppedAt = MonotonicTime.millisecondsExcludingSuspend()
                     // Exclude services that are already paused, because `mesh eject` moves services that it has paused itself.
                     let stop = try ServicePause(
                         of: current.members.map(\.spec.workload), hosts, includesPaused: false)

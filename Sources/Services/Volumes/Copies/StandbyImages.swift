@@ -36,14 +36,14 @@ package enum StandbyImages {
         throws
     {
         for name in missing(for: spec, paths)
-        where selection == .all || spec.imageOrigins[name.full]?.index.isEmpty == true {
+        where selection == .all || spec.imageOrigins[name.fullName]?.index.isEmpty == true {
             let store = ImageStore(paths: paths)
             do throws(CommandError) {
                 _ = try store.bringFromAnywhere(ImageSource(of: name), as: name, ordered: spec.images)
                 try store.clean()
             } catch {
                 throw CommandError(
-                    "cannot fetch the image \(name.familiar): \(error.what)",
+                    "cannot fetch the image \(name.shortName): \(error.what)",
                     fix: "run mesh image import on that host")
             }
         }

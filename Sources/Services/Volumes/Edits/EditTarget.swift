@@ -21,7 +21,7 @@ package struct EditTarget {
             guard
                 let found = spec.mounts.first(where: {
                     $0.role == .data && $0.origin != nil && $0.path != nil
-                        && spec.title(ofVolume: $0.volume) == volume
+                        && spec.qualifiedName(ofVolume: $0.volume) == volume
                 })
             else { continue }
             (home, workload, mount) = (spec.placement.home, spec.workload, found)

@@ -212,7 +212,7 @@ package struct EditWriter {
     private func setAside(_ path: String, _ place: FilePlace, _ state: FileState) throws {
         var target: String = FilePath.directory(of: aside)
         for name in aside.split(separator: "/").suffix(1) + path.split(separator: "/") {
-            guard mkdir(target, 0o755) == 0 && Durable.syncName(target) || errno == EEXIST,
+            guard mkdir(target, 0o755) == 0 && Durable.syncDirectoryEntry(target) || errno == EEXIST,
                 FileStatus(target, followsLink: false)?.isDirectory == true
             else { throw DiskSpace.failure(target) }
             target += "/" + name
@@ -221,7 +221,7 @@ package struct EditWriter {
         if mounts.contains(path) || linkat(place.parent.descriptor, place.name, AT_FDCWD, target, 0) != 0 {
             try copy(place, state, to: target)
         }
-        guard Durable.syncName(target) else { throw DiskSpace.failure(target) }
+        guard Durable.syncDirectoryEntry(target) else { throw DiskSpace.failure(target) }
     }
 
     private func copy(_ place: FilePlace, _ state: FileState, to target: String) throws {

@@ -83,8 +83,8 @@ struct FileEdits: Equatable {
             let edit = try CBORFields(array: item, of: "edit", atLeast: 5)
             try edits.append(
                 Edit(
-                    path: edit.text(0), before: edit.unlessNull(1, as: FileState.init),
-                    after: edit.unlessNull(2, as: FileState.init), isKnown: edit.bool(3),
+                    path: edit.text(0), before: edit.optionalValue(1, as: FileState.init),
+                    after: edit.optionalValue(2, as: FileState.init), isKnown: edit.bool(3),
                     content: edit.bytes(4)))
         }
         (usedAt, isTrial) = try (Int(clamping: fields.unsigned(1)), fields.bool(2))

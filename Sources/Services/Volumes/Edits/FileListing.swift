@@ -62,7 +62,7 @@ struct FileListing: Equatable {
     }
 
     static func remove(for volume: String, _ paths: MeshPaths) {
-        if unlink(file(for: volume, paths)) == 0 { _ = Durable.syncName(file(for: volume, paths)) }
+        if unlink(file(for: volume, paths)) == 0 { _ = Durable.syncDirectoryEntry(file(for: volume, paths)) }
     }
 
     /// Saves the listing of the volume's original directory. Errors are ignored, because this listing can be rebuilt.
@@ -169,7 +169,7 @@ extension MovedBind {
         var binds: [String: MovedBind] = [:]
         for spec in group.members.map(\.spec) {
             for mount in spec.mounts where mount.role == .data && mount.origin?.host == own {
-                let volume: String = spec.title(ofVolume: mount.volume)
+                let volume: String = spec.qualifiedName(ofVolume: mount.volume)
                 binds[volume] = mount.origin.map {
                     MovedBind(volume: volume, directory: $0.path, home: group.home, workload: spec.workload)
                 }

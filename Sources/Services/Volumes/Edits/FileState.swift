@@ -39,7 +39,7 @@ extension FileState {
     init(_ item: CBOR) throws(CBORError) {
         let fields = try CBORFields(array: item, of: "file state", atLeast: 5)
         try self.init(
-            kind: fields.choice(0), permissions: UInt32(fields.unsigned(1, below: 0o1000)),
+            kind: fields.enumCase(0), permissions: UInt32(fields.unsigned(1, below: 0o1000)),
             size: Int(fields.unsigned(2, below: 1 << 62)),
             modified: Int(truncatingIfNeeded: fields.unsigned(3)),
             hash: fields.bytes(4))

@@ -21,7 +21,7 @@ package enum ExclusiveHome {
             try hosts.change([name]) { order in
                 guard case .run(var spec, let isStopped, let turn) = order.subject,
                     spec.placement.home == host,
-                    spec.volumes.isEmpty, !spec.mounts.contains(where: \.isFixed),
+                    spec.volumes.isEmpty, !spec.mounts.contains(where: \.pinsWorkloadToHost),
                     let home = try? HomeChoice(hosts.volumeView()).choose(
                         for: HomeGroup([spec]), after: host, but: [host]),
                     home != host

@@ -200,7 +200,7 @@ package struct LostHome {
         throws
         -> String
     {
-        let deadline: Int = MonotonicTime.awakeMilliseconds() + startSeconds * 1_000
+        let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + startSeconds * 1_000
         var lines: String = ""
         for name in names where try hosts.order(of: name)?.spec.map({ $0.placement.home != host }) == true {
             guard
@@ -213,7 +213,7 @@ package struct LostHome {
                         }
                 })
             else { continue }
-            let isLate: Bool = MonotonicTime.awakeMilliseconds() >= deadline
+            let isLate: Bool = MonotonicTime.millisecondsExcludingSuspend() >= deadline
             let text: String = isLate ? "has not started within \(startSeconds) s" : reason
             lines += Table.visible("mesh: \(name) \(text); see mesh why \(name)") + "\n"
         }
@@ -230,7 +230,7 @@ package struct LostHome {
         guard let hosts = DomainHosts.running(paths), hosts.key != nil else { return ("", names.isEmpty) }
         do {
             // Wait for the store to reconnect instead of skipping this step, because nothing retries it later.
-            let deadline: Int = MonotonicTime.awakeMilliseconds() + 10_000
+            let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + 10_000
             guard
                 try hosts.runner.wait(deadline: deadline, recheck: 500, until: { try hosts.placed().isHeard })
             else {

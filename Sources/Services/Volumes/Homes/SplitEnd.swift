@@ -20,7 +20,7 @@ package enum SplitEnd {
         try group.rehome(on: host, hosts)
         // The chosen host may block its volumes because of a copy from the other side, which the user has just rejected. Wait to
         // see whether it does.
-        let deadline: Int = MonotonicTime.awakeMilliseconds() + timeoutMilliseconds
+        let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + timeoutMilliseconds
         try hosts.runner.wait(deadline: deadline) { () throws(CommandError) in
             let details: HostStatus.Details? = try hosts.volumeView().status(of: host)?.details
             return try HeldVolume(among: group.volumes, home: host, hosts) != nil
@@ -56,7 +56,7 @@ package enum SplitEnd {
         }
         for spec in group.members.map(\.spec) where spec.placement.home != host {
             guard hosts.mayOperate(spec.workload), HomeGroup([spec]).fits(status),
-                !spec.mounts.contains(where: \.isFixed)
+                !spec.mounts.contains(where: \.pinsWorkloadToHost)
             else {
                 throw CommandError(
                     "\(spec.workload) may not move to \(host); nothing was changed",

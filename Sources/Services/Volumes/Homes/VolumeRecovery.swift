@@ -191,7 +191,7 @@ package enum VolumeRecovery {
         let paths: MeshPaths = hosts.runner.paths
         guard let own = ImageHost.ownName(paths) else { return }
         let isShown: Bool = try hosts.runner.wait(
-            deadline: MonotonicTime.awakeMilliseconds() + 60_000, recheck: 500
+            deadline: MonotonicTime.millisecondsExcludingSuspend() + 60_000, recheck: 500
         ) {
             () throws(CommandError) in
             guard let status = try hosts.all().first(where: { $0.hostStatus.host == own })?.hostStatus else {

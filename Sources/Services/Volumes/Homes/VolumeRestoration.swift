@@ -161,10 +161,10 @@ package struct VolumeRestoration {
             try useAside(ManagedVolume(title, in: paths), directories)
             return try warnOfOtherVolumes(in: parts[0], paths)
         }
-        if case .backup(let place, let choice) = source, parts.count == 1, WorkloadName.isLabel(title) {
+        if case .backup(let place, let choice) = source, parts.count == 1, WorkloadName.isDNSLabel(title) {
             return try restore(project: title, from: place, choice, directories)
         }
-        guard parts.count == 2, WorkloadName.isLabel(parts[0]),
+        guard parts.count == 2, WorkloadName.isDNSLabel(parts[0]),
             (try? ConfigurationGrammar.volumeName(parts[1])) != nil
         else {
             throw CommandError(

@@ -84,7 +84,7 @@ package enum HostInventory {
         flock(lock, LOCK_EX)
         let hosts: [String] = statuses.filter { $0.details.lineages != nil && $0.host != own }.map(\.host)
         let stale: [String] = hosts.filter { !isFresh("\(directory)/\($0)") }
-        let deadline: Int = MonotonicTime.awakeMilliseconds() + timeoutMilliseconds
+        let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + timeoutMilliseconds
         var children: [pid_t] = stale.compactMap { host in
             try? FileBytes.replace("\(directory)/\(host)", with: [], isDurable: false)
             return WorkerProcess.start(SIGKILL) {
@@ -94,7 +94,7 @@ package enum HostInventory {
                     paths) ? 0 : 1
             }
         }
-        while !children.isEmpty, MonotonicTime.awakeMilliseconds() < deadline {
+        while !children.isEmpty, MonotonicTime.millisecondsExcludingSuspend() < deadline {
             usleep(20_000)
             children.removeAll { ChildProcess.reapIfEnded($0) != nil }
         }
@@ -141,7 +141,7 @@ package enum HostInventory {
                     != nil
             }
             usleep(500_000)
-        } while MonotonicTime.awakeMilliseconds() < deadline
+        } while MonotonicTime.millisecondsExcludingSuspend() < deadline
         return false
     }
 }

@@ -279,7 +279,7 @@ package struct VolumeExaminer {
             == true
             || origin == nil && FileStatus(volume.directory, followsLink: false) != nil
             || !isAlone && first != nil && first?.host != own
-        let machine: UInt64? = FileBytes.text(paths.machineFile).flatMap { UInt64($0) }
+        let machine: UInt64? = FileBytes.text(paths.machineIDFile).flatMap { UInt64($0) }
         gate.isOtherMachine =
             !isAlone && requests.contains { $0.homeMachine != 0 && $0.homeMachine != machine }
         return gate

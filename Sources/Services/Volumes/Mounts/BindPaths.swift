@@ -22,7 +22,7 @@ package struct BindPaths {
         for spec in StoredOrders.specs(in: paths).values {
             for mount in spec.mounts where mount.role == .data {
                 guard let path = mount.origin?.path, !path.isEmpty else { continue }
-                all[spec.title(ofVolume: mount.volume)] = path
+                all[spec.qualifiedName(ofVolume: mount.volume)] = path
             }
         }
     }

@@ -37,7 +37,7 @@ package enum ImageVolumes {
                 fix: "check free disk space")
         }
         symlink(volume.directory, former)
-        for changed in [volume.directory, former] { Durable.syncName(changed) }
+        for changed in [volume.directory, former] { Durable.syncDirectoryEntry(changed) }
     }
 
     /// Sets aside a removed workload's image volumes, so that the next workload of that name starts with new ones, as in Docker.

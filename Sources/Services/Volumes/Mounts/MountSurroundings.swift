@@ -41,7 +41,7 @@ extension MountRoles.Surroundings {
                 : nil
         }
         for spec in standing {
-            if let configuration = spec.typedWithoutPeers { binds.add(configuration, spec) }
+            if let configuration = spec.configurationWithoutPeers { binds.add(configuration, spec) }
         }
     }
 }

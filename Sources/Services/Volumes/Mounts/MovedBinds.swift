@@ -17,7 +17,7 @@ package enum MovedBinds {
         var lines: Set<String> = []
         for group in groups
         where names.map({ group.members.map(\.spec.workload).contains(where: $0.contains) }) ?? true {
-            for mount in group.mounts where mount.isRedirected {
+            for mount in group.mounts where mount.isBackedByImplicitVolume {
                 let volume = "\(group.namespace)/\(mount.volume)"
                 guard let origin = mount.origin,
                     let record = view.status(of: group.home)?.details.lineages?[volume],

@@ -23,7 +23,7 @@ package enum PinnedOrders {
     ) -> WorkloadSpec {
         // Skip an order whose mount roles an earlier release has stripped. It still names their volumes, and the runner rejects it.
         guard spec.mounts.isEmpty, !IdentityPattern.meshOwn.matches(spec.workload),
-            let configuration = spec.typed,
+            let configuration = spec.decodedConfiguration,
             spec.volumes.allSatisfy(configuration.namedVolumes().contains),
             let home = home(of: spec, on: hosts)
         else { return spec }
@@ -31,7 +31,7 @@ package enum PinnedOrders {
         for image in configuration.images { service.declared[image.name] = declared(image.name) }
         var next: WorkloadSpec = spec
         next.mounts = ((try? MountRoles([service], surroundings))?.mounts[0] ?? []).filter {
-            $0.isFixed && !$0.isReadOnly
+            $0.pinsWorkloadToHost && !$0.isReadOnly
         }
         guard !next.mounts.isEmpty else { return spec }
         for index in next.mounts.indices { next.mounts[index].origin?.host = home }
@@ -72,7 +72,7 @@ package enum PinnedOrders {
         guard let domain = DomainHosts.ofVolumes(paths), let pin = try? pinning(domain) else { return [] }
         return StoredOrders.specs(in: paths).values.filter(\.mounts.isEmpty).map(pin).compactMap { spec in
             spec.mounts.first.map {
-                "note: \(spec.workload) stays on \(spec.placement.home) with \($0.wording); apply its file again once all hosts are upgraded"
+                "note: \(spec.workload) stays on \(spec.placement.home) with \($0.displayName); apply its file again once all hosts are upgraded"
             }
         }.sorted()
     }

@@ -58,7 +58,7 @@ struct LogBatch: Equatable {
 extension LogBatch {
     init(canonical bytes: [UInt8]) throws(CBORError) {
         let fields = try CBORFields(array: CBOR(canonical: bytes), of: "batch of the log", atLeast: 4)
-        outcome = try fields.choice(0)
+        outcome = try fields.enumCase(0)
         start = try LogPosition(canonical: fields.bytes(1))
         time = try fields.unsigned(2, below: 1 << 60)
         pages = try fields.array(3).map { $0.asBytes ?? [] }

@@ -65,7 +65,7 @@ package struct LogSender {
         let link = try HostLink(to: host, paths)
         try link.send(.log(volume: group.volumes[0], hasLineages: hasLineages))
         var points: VolumePoints?
-        var checksAt = MonotonicTime.awakeMilliseconds() + LogSender.checkMilliseconds
+        var checksAt = MonotonicTime.millisecondsExcludingSuspend() + LogSender.checkMilliseconds
         var snapshotAt = 0
         var rest = UInt32(0)
         var former = [[UInt8]]()
@@ -77,14 +77,15 @@ package struct LogSender {
             try worker.stream.send(position)
             let bytes = try worker.stream.receive(atMost: LogBatch.bytesMaximum)
             let batch = try LogBatch(canonical: bytes)
-            let needsSnapshot = batch.outcome == .gap && MonotonicTime.awakeMilliseconds() >= snapshotAt
-            if needsSnapshot || MonotonicTime.awakeMilliseconds() >= checksAt {
+            let needsSnapshot =
+                batch.outcome == .gap && MonotonicTime.millisecondsExcludingSuspend() >= snapshotAt
+            if needsSnapshot || MonotonicTime.millisecondsExcludingSuspend() >= checksAt {
                 guard let (group, view) = try current() else { return }
-                checksAt = MonotonicTime.awakeMilliseconds() + LogSender.checkMilliseconds
+                checksAt = MonotonicTime.millisecondsExcludingSuspend() + LogSender.checkMilliseconds
                 if needsSnapshot {
                     // Ignore errors, because `renew` records its own failure.
                     _ = try? CopySender.renew(group, in: view, tries: 1, paths)
-                    snapshotAt = MonotonicTime.awakeMilliseconds() + LogSender.snapshotMilliseconds
+                    snapshotAt = MonotonicTime.millisecondsExcludingSuspend() + LogSender.snapshotMilliseconds
                 }
             }
             let isIdle = batch.pages == former && batch.outcome != .gap

@@ -75,7 +75,7 @@ package struct FileArchive: Equatable {
         entries = try fields.array(0, atMost: Limits.projectFilesMaximum).map { (item) throws(CBORError) in
             let row = try CBORFields(array: item, of: "project file", atLeast: 6)
             var entry = try Entry(
-                path: row.text(0), kind: row.choice(1), mode: row.integer(2), content: row.bytes(5))
+                path: row.text(0), kind: row.enumCase(1), mode: row.integer(2), content: row.bytes(5))
             (entry.user, entry.group) = try (row.integer(3), row.integer(4))
             try row.require(entry.path.isPlainRelativePath && entry.mode <= 0o777, "path")
             return entry

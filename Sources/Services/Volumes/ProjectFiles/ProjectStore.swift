@@ -58,7 +58,7 @@ package struct ProjectStore {
         try Directory.make(draft, parentMode: 0o700)
         try FileArchive.write(archive.entries, into: draft)
         // Accept a failed rename if the tree exists, because another process may have unpacked the same files first.
-        guard chmod(draft, 0o755) == 0, Durable.syncDisk(of: draft),
+        guard chmod(draft, 0o755) == 0, Durable.syncFileSystem(of: draft),
             Durable.rename(draft, to: tree) || FileStatus(tree) != nil
         else { throw FileError(tree, call: "rename") }
         try removeTree(draft)

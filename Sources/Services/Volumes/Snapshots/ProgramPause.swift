@@ -21,7 +21,7 @@ struct ProgramPause {
     /// The kernel functions in which the parent of a `vfork` waits, depending on the kernel's version and build.
     private static let vforkFunctions: Set<String> = ["kernel_clone", "_do_fork", "wait_for_vfork_done"]
 
-    /// The time at which the pause must end, on the clock of `MonotonicTime.awakeMilliseconds`.
+    /// The time at which the pause must end, on the clock of `MonotonicTime.millisecondsExcludingSuspend`.
     let deadline: Int
     /// The files that the tracing child locks during the pause, which tells the runner to suspend health checks.
     private let marks: [String]
@@ -38,9 +38,9 @@ struct ProgramPause {
         }
         let (own, other) = try FramedStream.pair()
         (stream, deadline) = (
-            own, MonotonicTime.awakeMilliseconds() + ProgramPause.milliseconds(within: seconds)
+            own, MonotonicTime.millisecondsExcludingSuspend() + ProgramPause.milliseconds(within: seconds)
         )
-        marks = seconds > 1 ? writers.launches.map(paths.pauseMark) : []
+        marks = seconds > 1 ? writers.launches.map(paths.pauseMarkerFile) : []
         holder = WorkerProcess.start(nil) { [deadline, marks] in
             for mark in marks { flock(open(mark, O_RDONLY | O_CREAT, 0o600), LOCK_EX) }
             close(own.descriptor)
@@ -88,14 +88,16 @@ struct ProgramPause {
             }
             // Poll until each thread has finished its system call and stopped. Using wait(2) instead could swallow a signal.
             for thread in fresh where held.contains(thread) {
-                while !isStopped(thread), !isOver(thread), MonotonicTime.awakeMilliseconds() < deadline {
+                while !isStopped(thread), !isOver(thread),
+                    MonotonicTime.millisecondsExcludingSuspend() < deadline
+                {
                     usleep(200)
                 }
             }
-            guard MonotonicTime.awakeMilliseconds() < deadline else { return 1 }
+            guard MonotonicTime.millisecondsExcludingSuspend() < deadline else { return 1 }
         }
         try? stream.send([])
-        let left = max(0, deadline - MonotonicTime.awakeMilliseconds())
+        let left = max(0, deadline - MonotonicTime.millisecondsExcludingSuspend())
         return Poll.wait(for: .input(stream.descriptor), milliseconds: left) == .ready ? 0 : 1
     }
 

@@ -96,13 +96,13 @@ struct Snapshot {
         for _ in 0..<3 {
             let generation = VolumeWriters.generation(paths)
             let writers = VolumeWriters(of: volumes, in: paths)
-            let begin = MonotonicTime.awakeMilliseconds()
+            let begin = MonotonicTime.millisecondsExcludingSuspend()
             time = WallTime.current()
             if try worker.pass(writers) == .same { return true }
             isUnchanged = false
             // If no program is writing, a single pass is consistent and no pause is needed.
             if writers.launches.isEmpty, VolumeWriters.generation(paths) == generation { return true }
-            if MonotonicTime.awakeMilliseconds() - begin < 200 { break }
+            if MonotonicTime.millisecondsExcludingSuspend() - begin < 200 { break }
         }
         guard worker.overrun == nil else { return false }
         let writers = VolumeWriters(of: volumes, in: paths)
@@ -112,8 +112,10 @@ struct Snapshot {
     private mutating func takePaused(
         _ volumes: [String], _ writers: VolumeWriters, _ worker: ScanSession, _ paths: MeshPaths
     ) throws -> Bool {
-        let begin = MonotonicTime.awakeMilliseconds()
-        defer { pauseMilliseconds = max(pauseMilliseconds, MonotonicTime.awakeMilliseconds() - begin) }
+        let begin = MonotonicTime.millisecondsExcludingSuspend()
+        defer {
+            pauseMilliseconds = max(pauseMilliseconds, MonotonicTime.millisecondsExcludingSuspend() - begin)
+        }
         guard let pause = try ProgramPause(writers, seconds: worker.pauseSeconds, paths) else { return false }
         time = WallTime.current()
         let processes = Set(writers.processes())

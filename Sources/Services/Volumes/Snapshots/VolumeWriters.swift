@@ -32,7 +32,7 @@ package struct VolumeWriters: Equatable {
             guard !configuration.images.isEmpty, access("\(directory)/\(MeshPaths.drainingName)", F_OK) != 0
             else { continue }
             let spec: WorkloadSpec? = WorkloadSpec.kept(configuration.workload, in: paths)
-            let redirected: [Mount] = spec?.mounts.filter(\.isRedirected) ?? []
+            let redirected: [Mount] = spec?.mounts.filter(\.isBackedByImplicitVolume) ?? []
             let mounted: [String] =
                 configuration.namedVolumes { withReaders || !$0.isReadOnly }
                 + redirected.filter { withReaders || !$0.isReadOnly }.map {

@@ -115,7 +115,7 @@ final class HTTPReader {
         while methodBytes.isEmpty, index < input.count, input[index] == 0x0D || input[index] == 0x0A {
             index += 1
         }
-        while index < input.count, RequestMethod.allows(input[index]),
+        while index < input.count, RequestMethod.isMethodCharacter(input[index]),
             methodBytes.count <= RequestMethod.bytesMaximum
         {
             methodBytes.append(input[index])

@@ -90,7 +90,7 @@ struct ConfigurationOverridesTests {
     func madeUp(program: String, expected: String) {
         let name = ConfigurationOverrides.madeUpName(program: program, suffix: "abc123")
         #expect(name == expected)
-        #expect(WorkloadName.isLabel(name))
+        #expect(WorkloadName.isDNSLabel(name))
     }
 
     @Test(

@@ -63,7 +63,7 @@ extension DomainWorld {
         let system: SimulatedDisk = makeDisk()
         let root = DiskPlace(disk: system, inode: system.root)
         installKeys(of: index, joins: joins, in: root)
-        put(Array("\(machine)".utf8), at: DomainWorld.paths.machineFile, in: root)
+        put(Array("\(machine)".utf8), at: DomainWorld.paths.machineIDFile, in: root)
         for path in [DomainWorld.paths.volumesDirectory, DomainWorld.paths.runtime, "/backups"] {
             put(nil, at: path, in: root)
         }

@@ -12,7 +12,7 @@ package struct PlacementBurst {
 
     /// - Parameter count: workloads of 1 GiB each. There is a third more room than they need.
     package init(_ count: Int, hosts: Int, seed: UInt64) throws {
-        var capacity = PlacementSettings.Reserve()
+        var capacity = PlacementSettings.ResourceRequest()
         capacity.memory = UInt64(count * 4 / hosts / 3) << 30
         capacity.processors = 64_000
         world = PlacementWorld(hosts: hosts, seed: seed, capacity: capacity)

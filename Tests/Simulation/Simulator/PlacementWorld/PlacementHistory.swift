@@ -18,7 +18,7 @@ package struct PlacementHistory {
         self.trace = trace
         var random = SeededRandom(seed: seed &* 0x9E37_79B9 &+ 1)
         let count = leastHosts + Int(random.next() % 5)
-        var capacity = PlacementSettings.Reserve()
+        var capacity = PlacementSettings.ResourceRequest()
         capacity.memory = 16 << 30
         capacity.processors = 16_000
         world = PlacementWorld(hosts: count, seed: seed, capacity: capacity)

@@ -13,7 +13,7 @@ package struct PlacementLoss {
     package let tally: PlacementTally
 
     package init(_ count: Int, hosts: Int, seed: UInt64) throws {
-        var capacity = PlacementSettings.Reserve()
+        var capacity = PlacementSettings.ResourceRequest()
         (capacity.memory, capacity.processors) = (64 << 30, 64_000)
         var world = PlacementWorld(hosts: hosts, seed: seed, capacity: capacity)
         world.decisionDelay = .milliseconds(UInt64(hosts) / 2)

@@ -58,7 +58,7 @@ package struct PlacementWorld {
     /// Each workload's load, in thousandths of a processor: all its instances share it.
     package var work: [WorkloadName: UInt64] = [:]
 
-    package init(hosts count: Int, seed: UInt64, capacity: PlacementSettings.Reserve) {
+    package init(hosts count: Int, seed: UInt64, capacity: PlacementSettings.ResourceRequest) {
         random = SeededRandom(seed: seed)
         hosts = (0..<count).map { SimulatedHost("h\($0)", begun: 1_000) }
         for index in hosts.indices {

@@ -44,7 +44,7 @@ import Workloads
         let plan = try plan(annotations: "nginx.ingress.kubernetes.io/auth-type: basic")
         let sites = plan.workloads.flatMap(\.configuration.placement.sites)
         #expect(sites.map { $0.names[0] + $0.path } == ["a.org", "b.org/api", "*"])
-        #expect(sites.allSatisfy { $0.isClosed } && plan.caddyfile.contains("respond 403"))
+        #expect(sites.allSatisfy { $0.deniesAllClients } && plan.caddyfile.contains("respond 403"))
         #expect(!plan.caddyfile.contains("\treverse_proxy"))
         #expect(plan.findings.contains { "\($0.fate)".contains("auth-type may restrict access") })
     }
@@ -63,6 +63,6 @@ import Workloads
         let site = try plan(annotations: annotation, path: path).workloads.first?.configuration.placement
             .sites
             .first
-        #expect(site?.isClosed == true && site?.path == stem && site?.isExact == false)
+        #expect(site?.deniesAllClients == true && site?.path == stem && site?.isExact == false)
     }
 }

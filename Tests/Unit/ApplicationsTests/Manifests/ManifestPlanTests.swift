@@ -65,7 +65,7 @@ import Workloads
         #expect(client.egress.map(\.spelling) == ["public", "lan"])
         let first = try workload("page-v1", plan).configuration
         let second = try workload("page-v2", plan).configuration
-        #expect(first.programPort(of: ServicePort(80, .tcp)).port == 8080 && first.servesWhatListens)
+        #expect(first.programPort(of: ServicePort(80, .tcp)).port == 8080 && first.servesDetectedPorts)
         #expect(second.programPort(of: ServicePort(80, .tcp)).port == 8081)
         #expect(second.programPort(of: ServicePort(9000, .tcp)).port == 9000)
         #expect(first.placement.count == .number(3) && first.restart == .always)
@@ -138,7 +138,7 @@ import Workloads
         #expect(last.image.volumes.map(\.spelling) == ["data-cassandra-2:/data"])
         #expect(
             last.needs == [
-                Need(
+                StartDependency(
                     workload: try WorkloadName(namespace: "default", name: "cassandra-1"), condition: .healthy
                 )
             ])
@@ -307,7 +307,8 @@ import Workloads
             """)
         let web = try workload("web", plan).configuration
         #expect(plan.workloads.count == 1 && web.image.name.isEmpty && web.image.hostName == "web")
-        #expect(web.programs.map(\.name) == ["web", "side", "fetch", "tail"] && web.leader?.name == "web")
+        #expect(
+            web.programs.map(\.name) == ["web", "side", "fetch", "tail"] && web.primaryProgram?.name == "web")
         #expect(web.programs.map { $0.needs.map(\.name) } == [["tail"], ["tail"], [], ["fetch"]])
         #expect(web.programs.map { $0.needs.map(\.isCompleted) } == [[false], [false], [], [true]])
         #expect(web.programs.map(\.restart) == [.always, .always, .onFailure, .always])

@@ -331,11 +331,11 @@ struct PolicyCase {
             }?.configuration
         }
         guard let own = configuration(caller), var other = configuration(callee) else { return false }
-        if other.servesWhatListens {
+        if other.servesDetectedPorts {
             // The program listens on all that it declares.
             other.serves =
                 callee.ports.map { ServicePort(UInt16($0.number), $0.isUDP ? .udp : .tcp) }
-                + other.servesNamed
+                + other.listedServedPorts
         }
         let now = Now(monotonic: MonotonicTime(nanoseconds: 0), wall: WallTime(seconds: 0))
         let from = DecisionPreview.End(configuration: own, standing: nil)

@@ -34,7 +34,7 @@ struct MountRolesTests {
     /// The order that an apply of the service would leave.
     private func standing(_ service: MountRoles.Service) throws -> WorkloadSpec {
         var spec = service.spec
-        spec.mounts = try MountRoles([service], surroundings).mounts[0].filter(\.isStated)
+        spec.mounts = try MountRoles([service], surroundings).mounts[0].filter(\.needsExplicitRole)
         return spec
     }
 
@@ -76,7 +76,7 @@ struct MountRolesTests {
             [service("db", ["x:/covered"], declared: ["/covered", "/data"])], surroundings
         ).mounts[0]
         #expect(one.map(\.volume) == ["", "db_data"])
-        for count in [PlacementSettings.Count.number(2), .eachHost] {
+        for count in [PlacementSettings.InstanceCount.number(2), .eachHost] {
             let roles = try MountRoles(
                 [service("db", ["./a:/a"], declared: ["/data"]) { $0.count = count }], surroundings)
             #expect(roles.mounts[0].map(\.role) == [count == .eachHost ? .instance : .data, .instance])
@@ -94,7 +94,7 @@ struct MountRolesTests {
             var spec = applied.spec
             spec.mounts = try MountRoles([applied], here).mounts[0]
             here.standing = here.standing.filter { $0.workload != spec.workload } + [spec]
-            here.storedVolumes.insert(spec.title(ofVolume: spec.mounts[0].volume))
+            here.storedVolumes.insert(spec.qualifiedName(ofVolume: spec.mounts[0].volume))
             return spec.mounts[0].volume
         }
         let (first, second) = (try apply("wiki", in: "/srv/wiki"), try apply("mail", in: "/srv/mail"))
@@ -205,7 +205,9 @@ struct MountRolesTests {
     func confinement() throws {
         let app = try service("app", ["./data:/d"]) { $0.data.exceptions.shared = ["./data"] }
         let mounts = try MountRoles([app, service("web", ["./data/public:/www:ro"])], surroundings).mounts
-        #expect(mounts.map { $0[0].confinement } == [nil, "/srv/u/shop/data"] && mounts[1].variable != nil)
+        #expect(
+            mounts.map { $0[0].confiningDirectory } == [nil, "/srv/u/shop/data"]
+                && mounts[1].environmentEntry != nil)
     }
 
     @Test("roles are no part of a spec's version, and a version without them gets those of its successor")

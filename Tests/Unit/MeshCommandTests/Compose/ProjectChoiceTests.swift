@@ -29,7 +29,7 @@ struct ProjectChoiceTests {
             let former = namespaces.updateValue(
                 identity.namespace, forKey: ProjectIdentity.name(of: spelling))
             #expect(former ?? identity.namespace == identity.namespace, "\(spelling)")
-            #expect(WorkloadName.isLabel(identity.namespace))
+            #expect(WorkloadName.isDNSLabel(identity.namespace))
             if former == nil { projects.append(KnownProject(identity, .recorded)) }
         }
         #expect(Set(namespaces.values).count == namespaces.count, "\(namespaces)")

@@ -50,13 +50,13 @@ struct HTTPPortTests {
     @Test("balancing by connection has one meaning in all forms, and earlier releases must decline it")
     func balancing() throws {
         let configuration = try compile("serves: [{port: 80, protocol: http, balance: connection}]")
-        #expect(configuration.balancesByConnection(web) && configuration.needsWideSyntax)
+        #expect(configuration.balancesByConnection(web) && configuration.needsExtendedHTTPSyntax)
         #expect(try compile("serves: ['80/http,balance=connection']") == configuration)
         #expect(try compile(file: YAMLText.file(configuration)) == configuration)
         #expect(try WorkloadConfiguration(canonical: configuration.encoded()) == configuration)
         #expect(try compile("serves: ['80/http,balance=request']") == compile("serves: [80/http]"))
         for (rule, isWide) in [("GET /a/*", false), ("GET /*/a", true), ("LIST /a", true)] {
-            #expect(try compile(Self.serves, "accepts: ['client=\(rule)']").needsWideSyntax == isWide)
+            #expect(try compile(Self.serves, "accepts: ['client=\(rule)']").needsExtendedHTTPSyntax == isWide)
         }
     }
 
@@ -114,7 +114,7 @@ struct HTTPPortTests {
     func outside(_ caller: String) throws {
         var configuration = try compile(Self.serves, "accepts: ['\(caller)=GET /', 'mesh/gateway=GET /']")
         for opener in [WorkloadName.gateway, .sites, configuration.workload.portRelay] {
-            configuration.accept(
+            configuration.allowCalls(
                 opener, for: [try Publication(parsing: "81:8080"), try Publication(parsing: "82:9")])
             let grant = RequestGrant(for: opener, at: ServicePort(8080, .tcp), of: configuration)
             #expect(grant.caller == "outside/clients" && grant.decide("PUT", [0x2F]) == .refused(.noRule))
@@ -132,7 +132,8 @@ struct HTTPPortTests {
         ])
     func warnings(_ other: String, _ line: String, _ count: Int) throws {
         #expect(
-            try compile(Self.serves, "accepts: [\(other), 'client=GET /']", line).httpDoubts().count == count)
+            try compile(Self.serves, "accepts: [\(other), 'client=GET /']", line).httpWarnings().count
+                == count)
     }
 
     @Test("repeated flags add up, and replace the file's entry")

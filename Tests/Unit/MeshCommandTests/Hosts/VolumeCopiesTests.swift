@@ -161,7 +161,7 @@ struct VolumeCopiesTests {
             spec.volumes = volumes.map { "shop/" + $0 }
             spec.placement.home = "a"
             spec.placement.conditions = [
-                PlacementSettings.Condition(label: "host", value: "barred", isWanted: false)
+                PlacementSettings.HostConstraint(label: "host", value: "barred", isWanted: false)
             ]
             return VolumeGroup.Member(spec: spec, isStopped: false, turn: 0)
         }

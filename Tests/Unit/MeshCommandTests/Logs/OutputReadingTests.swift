@@ -21,7 +21,8 @@ import Workloads
         -> String
     {
         let time = WallTime(seconds: 1_772_368_496 + Int64(second))
-        return String(decoding: OutputLine.head(time, stream, isWhole: whole), as: UTF8.self) + text + "\n"
+        return String(decoding: OutputLine.entryPrefix(time, stream, isWhole: whole), as: UTF8.self) + text
+            + "\n"
     }
 
     private func write(_ entries: [String], to name: String = "0/output.log") throws {

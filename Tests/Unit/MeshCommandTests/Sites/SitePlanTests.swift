@@ -97,7 +97,7 @@ import Workloads
     @Test("a guarded site that is left out is closed, and never takes another workload's address down")
     func closures() throws {
         var closed = try route("d", "a.org")
-        closed.site = closed.site.closed
+        closed.site = closed.site.denyingAllClients
         let plan = SitePlan([
             closed, try route("a", "a.org"),
             try route("a", "{name: a.org/admin, https: 8443, from: 10.0.0.1}"),

@@ -34,7 +34,7 @@ enum ParserProperties {
         guard let certificate = try? Certificate(canonical: bytes) else { return }
         precondition(bytes.count <= Limits.certificateBytesMaximum && certificate.encoded == bytes)
         guard let signed = try? SignedBytes(canonical: bytes) else { preconditionFailure() }
-        precondition(certificate.contents.body() == signed.body)
+        precondition(certificate.contents.encodedBody() == signed.body)
         precondition(certificate.notBefore < certificate.notAfter)
     }
 
@@ -74,7 +74,8 @@ enum ParserProperties {
     /// Whatever root's file says, a user without a line of it has nobody else's names.
     @Sendable static func userNames(_ bytes: [UInt8]) {
         guard
-            let names = try? UserNames(parsing: String(decoding: bytes, as: UTF8.self), accounts: [1: "ann"]),
+            let names = try? UserWorkloadRules(
+                parsing: String(decoding: bytes, as: UTF8.self), accounts: [1: "ann"]),
             !bytes.contains(UInt8(ascii: "*")), !bytes.contains(UInt8(ascii: "2")),
             let web = try? WorkloadName(namespace: "shop", name: "web")
         else { return }

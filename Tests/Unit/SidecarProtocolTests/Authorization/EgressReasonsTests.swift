@@ -17,7 +17,7 @@ import Workloads
             ("255.255.255.255:67", "not a host address"),
         ])
     func futile(text: String, says: String) throws {
-        let error = try #require(try WorkloadConfiguration.Egress(parsing: text).futility)
+        let error = try #require(try WorkloadConfiguration.Egress(parsing: text).reasonNeverMatches)
         #expect(error.what.contains(says) && !error.fix.isEmpty)
     }
 
@@ -27,7 +27,7 @@ import Workloads
             "example.com:443", "10.1.2.3:5432", "169.254.169.254:80", "93.184.216.34:1", "local.host:1",
         ])
     func useful(text: String) throws {
-        #expect(try WorkloadConfiguration.Egress(parsing: text).futility == nil)
+        #expect(try WorkloadConfiguration.Egress(parsing: text).reasonNeverMatches == nil)
     }
 
     @Test("a name that leads inward names the line that is missing, until it is there")

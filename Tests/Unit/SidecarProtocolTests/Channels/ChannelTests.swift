@@ -20,10 +20,10 @@ import Testing
         let billing = try WorkloadName(namespace: "bank", name: "billing")
         let all = try rule("orders.*")
         #expect(all == (try rule("orders.*@*")) && all.spelling == "orders.*")
-        #expect(all.covers(try WorkloadName(namespace: "shop", name: "db"), own: web))
-        #expect(!all.covers(web, own: web) && !all.covers(billing, own: web))
+        #expect(all.applies(try WorkloadName(namespace: "shop", name: "db"), own: web))
+        #expect(!all.applies(web, own: web) && !all.applies(billing, own: web))
         let one = try rule("a@b@bank/billing")
-        #expect(one.channels == "a@b" && one.covers(billing, own: web))
+        #expect(one.channels == "a@b" && one.applies(billing, own: web))
         for wrong in ["", "@web", "orders@", "orders@Not A Name"] {
             #expect(throws: ConfigurationError.self) { try rule(wrong) }
         }
@@ -34,10 +34,10 @@ import Testing
 
     @Test("two rules with another first part have no channel in common")
     func firstParts() throws {
-        #expect(try rule("orders.*").firstPart == bytes("orders."))
-        #expect(try rule("orders.new").firstPart == bytes("orders."))
-        #expect(try rule("orders").firstPart == bytes("orders"))
-        for open in ["*", "ord*", "o?ders.new", "[ab].c"] { #expect(try rule(open).firstPart == nil) }
+        #expect(try rule("orders.*").literalPrefix == bytes("orders."))
+        #expect(try rule("orders.new").literalPrefix == bytes("orders."))
+        #expect(try rule("orders").literalPrefix == bytes("orders"))
+        for open in ["*", "ord*", "o?ders.new", "[ab].c"] { #expect(try rule(open).literalPrefix == nil) }
     }
 
     @Test("frames are read however they are cut")

@@ -46,14 +46,14 @@ import Testing
                 [UInt8](hex: "a546e36bf0527c9d3b16154b82465edd62144c0ac1fc5a18506a2244ba449ac4")))
         let point = try #require(
             [UInt8](hex: "e6db6867583030db3594c1a424b15f7c726624ec26b3353b10a903a6d0ab1c4c"))
-        let shared = try pair.agree(with: try #require(X25519PublicKey(point)))
+        let shared = try pair.sharedSecret(with: try #require(X25519PublicKey(point)))
         #expect(
             shared.withUnsafeBytes { Array($0) }.hex
                 == "c3da55379de9c6908e94ea4df28d084f32eccf03491c71f754b4075577a28552")
         let other = X25519KeyPair(secret: [UInt8](repeating: 5, count: 32))
         #expect(
-            try other.agree(with: pair.publicKey).withUnsafeBytes { Array($0) }
-                == pair.agree(with: other.publicKey).withUnsafeBytes { Array($0) })
+            try other.sharedSecret(with: pair.publicKey).withUnsafeBytes { Array($0) }
+                == pair.sharedSecret(with: other.publicKey).withUnsafeBytes { Array($0) })
     }
 
     @Test("a public key of small order is refused")
@@ -61,7 +61,7 @@ import Testing
         let pair = X25519KeyPair(secret: [UInt8](repeating: 5, count: 32))
         for first: UInt8 in [0, 1] {
             let key = try #require(X25519PublicKey([first] + [UInt8](repeating: 0, count: 31)))
-            #expect(throws: CryptoError.weakPublicKey) { try pair.agree(with: key) }
+            #expect(throws: CryptoError.weakPublicKey) { try pair.sharedSecret(with: key) }
         }
     }
 

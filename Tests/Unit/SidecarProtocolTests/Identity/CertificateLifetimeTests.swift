@@ -28,8 +28,8 @@ struct CertificateLifetimeTests {
     @Test("a certificate's midpoint is at 50% of its lifetime, and its alarm starts at 66%")
     func shares() throws {
         let life = try life(seconds: 1000)
-        #expect(life.half == at(500))
-        #expect(!life.isAlarming(at: at(659)) && life.isAlarming(at: at(660)))
+        #expect(life.midpoint == at(500))
+        #expect(!life.isRenewalOverdue(at: at(659)) && life.isRenewalOverdue(at: at(660)))
         #expect(
             [0, 10, 500, 999, 1000, 2000].map { life.percentUsed(at: at($0)) } == [0, 1, 50, 99, 100, 100])
         #expect(life.percentUsed(at: Self.start - .seconds(10)) == 0)
@@ -37,18 +37,18 @@ struct CertificateLifetimeTests {
 
     @Test("a certificate's lifetime ends with its chain's if that is earlier")
     func chainEnd() throws {
-        #expect(try life(seconds: 1000, end: 100).half == at(50))
+        #expect(try life(seconds: 1000, end: 100).midpoint == at(50))
         #expect(try life(seconds: 1000, end: 5000).end == at(1000))
-        #expect(try life(seconds: 1000, end: 100).left(at: at(90)) == .seconds(10))
-        #expect(try life(seconds: 1000, end: 100).left(at: at(110)) == .seconds(0))
+        #expect(try life(seconds: 1000, end: 100).remaining(at: at(90)) == .seconds(10))
+        #expect(try life(seconds: 1000, end: 100).remaining(at: at(110)) == .seconds(0))
     }
 
     @Test("a clock that was set back before the issue renews at once")
     func clock() throws {
         let life = try life(seconds: 1000)
         let early = Self.start - .seconds(301)
-        #expect(life.renewal(at: early) == early)
-        #expect(life.renewal(at: Self.start - .seconds(299)) == life.half)
+        #expect(life.renewalTime(at: early) == early)
+        #expect(life.renewalTime(at: Self.start - .seconds(299)) == life.midpoint)
     }
 
     @Test(
@@ -57,7 +57,7 @@ struct CertificateLifetimeTests {
             (1, 100), (2, 200), (100, 10_000), (3600, 30_000),
         ])
     func retry(seconds: Int64, milliseconds: UInt64) throws {
-        #expect(try life(seconds: seconds).retry == .milliseconds(milliseconds))
+        #expect(try life(seconds: seconds).retryDelay == .milliseconds(milliseconds))
     }
 
     @Test("a certificate until the last year there is overflows nothing")
@@ -68,8 +68,8 @@ struct CertificateLifetimeTests {
             notBefore: WallTime(milliseconds: 0),
             notAfter: WallTime(milliseconds: Int64(WallTime.millisecondsMaximum)), serial: 1)
         let life = CertificateLifetime(of: try contents.signed(by: key))
-        #expect(life.left(at: Self.start) > .seconds(1_000_000))
+        #expect(life.remaining(at: Self.start) > .seconds(1_000_000))
         #expect((0...100).contains(life.percentUsed(at: Self.start)))
-        #expect(life.retry == Limits.renewalRetry)
+        #expect(life.retryDelay == Limits.renewalRetry)
     }
 }

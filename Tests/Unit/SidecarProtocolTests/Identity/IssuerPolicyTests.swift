@@ -119,7 +119,7 @@ struct IssuerPolicyTests {
         var supervisor = try request("cron", seed: 5, serves: false, configuration: 5)
         supervisor.replicaSlot = 0
         #expect(!isIssued(ask(&policy, supervisor, process: 5)))
-        for process in UInt64(1)...3 { policy.ended(IssuerPolicy.Process(number: process)) }
+        for process in UInt64(1)...3 { policy.processExited(IssuerPolicy.Process(number: process)) }
         #expect(isIssued(ask(&policy, supervisor, process: 5)))
         #expect(!isIssued(ask(&policy, try request("cron", seed: 6, serves: false), process: 6)))
     }
@@ -130,7 +130,7 @@ struct IssuerPolicyTests {
         #expect(isIssued(ask(&policy, try request(seed: 1, configuration: 1), process: 1)))
         #expect(isIssued(ask(&policy, try request(seed: 2, configuration: 2, joins: true), process: 2)))
         #expect(!isIssued(ask(&policy, try request(seed: 3, configuration: 2), process: 3)))
-        policy.ended(IssuerPolicy.Process(number: 1))
+        policy.processExited(IssuerPolicy.Process(number: 1))
         #expect(isIssued(ask(&policy, try request(seed: 4, configuration: 1), process: 4)))
     }
 
@@ -144,9 +144,9 @@ struct IssuerPolicyTests {
         }
         #expect(isIssued(ask(&policy, try kept(1, configuration: 1, joins: false), process: 1)))
         #expect(isIssued(ask(&policy, try kept(2, configuration: 1, joins: true), process: 2)))
-        policy.ended(IssuerPolicy.Process(number: 1))
+        policy.processExited(IssuerPolicy.Process(number: 1))
         #expect(isIssued(ask(&policy, try kept(3, configuration: 2, joins: true), process: 3)))
-        policy.ended(IssuerPolicy.Process(number: 2))
+        policy.processExited(IssuerPolicy.Process(number: 2))
         #expect(!isIssued(ask(&policy, try request(seed: 4, configuration: 1), process: 4)))
         // Nor does the first one of a runner come beside one that somebody has started.
         #expect(!isIssued(ask(&policy, try kept(5, configuration: 1, joins: false), process: 5)))
@@ -169,9 +169,9 @@ struct IssuerPolicyTests {
         #expect(isIssued(ask(&policy, try request(seed: 1, configuration: 7), process: 1)))
         #expect(isIssued(ask(&policy, try request(seed: 1, configuration: 7), process: 2)))
         let rival = try request(seed: 2, configuration: 8)
-        policy.ended(IssuerPolicy.Process(number: 1))
+        policy.processExited(IssuerPolicy.Process(number: 1))
         #expect(!isIssued(ask(&policy, rival, process: 3)))
-        policy.ended(IssuerPolicy.Process(number: 2))
+        policy.processExited(IssuerPolicy.Process(number: 2))
         #expect(isIssued(ask(&policy, rival, process: 3)))
     }
 
@@ -187,7 +187,7 @@ struct IssuerPolicyTests {
         var policy = IssuerPolicy(ownUserID: own, isSystem: false)
         #expect(!isIssued(ask(&policy, try request(), userID: userID)))
         let grant = IssuerGrant(userID: userID, workload: try WorkloadName(namespace: "default", name: "web"))
-        #expect(policy.take(grant, from: .init(number: 9), userID: 0) != nil)
+        #expect(policy.acceptGrant(grant, from: .init(number: 9), userID: 0) != nil)
         #expect(!isIssued(ask(&policy, try request(), userID: userID)))
     }
 
@@ -196,14 +196,14 @@ struct IssuerPolicyTests {
         var policy = IssuerPolicy(ownUserID: 0, isSystem: true)
         let launcher = IssuerPolicy.Process(number: 9)
         let web = IssuerGrant(userID: 1001, workload: try WorkloadName(namespace: "default", name: "web"))
-        #expect(policy.take(web, from: launcher, userID: 1001) != nil)
+        #expect(policy.acceptGrant(web, from: launcher, userID: 1001) != nil)
         #expect(!isIssued(ask(&policy, try request(), userID: 1001)))
-        #expect(policy.take(web, from: launcher, userID: 0) == nil)
+        #expect(policy.acceptGrant(web, from: launcher, userID: 0) == nil)
         #expect(isIssued(ask(&policy, try request(), userID: 1001)))
         #expect(!isIssued(ask(&policy, try request("db", seed: 2), userID: 1001)))
         #expect(!isIssued(ask(&policy, try request("web", seed: 3), userID: 1002)))
         #expect(isIssued(ask(&policy, try request("db", seed: 4), userID: 0)))
-        policy.ended(launcher)
+        policy.processExited(launcher)
         #expect(!isIssued(ask(&policy, try request(), userID: 1001)))
     }
 
@@ -245,11 +245,11 @@ struct IssuerPolicyTests {
             let answer = ask(&policy, try request(name, seed: seed), process: UInt64(seed), userID: 0)
             #expect(isIssued(answer) == (seed <= 2))
             let workload = try WorkloadName(namespace: "default", name: name)
-            let refusal = policy.take(
+            let refusal = policy.acceptGrant(
                 IssuerGrant(userID: 7, workload: workload), from: .init(number: 9), userID: 0)
             #expect((refusal == nil) == (seed <= 2))
         }
-        policy.ended(IssuerPolicy.Process(number: 1))
+        policy.processExited(IssuerPolicy.Process(number: 1))
         #expect(isIssued(ask(&policy, try request("w3", seed: 3), process: 3, userID: 0)))
     }
 
@@ -260,7 +260,7 @@ struct IssuerPolicyTests {
         let launcher = IssuerPolicy.Process(number: 2)
         #expect(isIssued(ask(&first, try request(configuration: 7), process: 1, userID: 0)))
         let db = IssuerGrant(userID: 1001, workload: try WorkloadName(namespace: "default", name: "db"))
-        #expect(first.take(db, from: launcher, userID: 0) == nil)
+        #expect(first.acceptGrant(db, from: launcher, userID: 0) == nil)
         let saved = [sidecar, launcher].enumerated().map { index, process in
             let (instances, grants) = first.rights(of: process)
             return SavedRights(
@@ -272,7 +272,7 @@ struct IssuerPolicyTests {
         for (rights, process) in zip(saved, [sidecar, launcher]) { second.restore(rights, to: process) }
         #expect(!isIssued(ask(&second, try request(seed: 2, configuration: 8), process: 3, userID: 0)))
         #expect(isIssued(ask(&second, try request("db", seed: 3), process: 4, userID: 1001)))
-        second.ended(sidecar)
+        second.processExited(sidecar)
         #expect(isIssued(ask(&second, try request(seed: 2, configuration: 8), process: 3, userID: 0)))
     }
 
@@ -287,7 +287,7 @@ struct IssuerPolicyTests {
         ) throws -> CertificateContents.Executable? {
             var policy = IssuerPolicy(ownUserID: 0, isSystem: true)
             let grant = IssuerGrant(userID: userID, workload: workload, executable: granted)
-            #expect(policy.take(grant, from: .init(number: 1), userID: 0) == nil)
+            #expect(policy.acceptGrant(grant, from: .init(number: 1), userID: 0) == nil)
             var request = try request("db", seed: 3)
             request.executableDigest = asked.digest
             request.interpreter = asked.interpreter
@@ -311,7 +311,8 @@ struct IssuerPolicyTests {
     func sharedNode() throws {
         var policy = IssuerPolicy(ownUserID: 990, isSystem: true)
         #expect(!isIssued(ask(&policy, try request(), userID: 1001)))
-        policy.userNames = try UserNames(parsing: "ann default/web", accounts: [1001: "ann", 1002: "bob"])
+        policy.userNames = try UserWorkloadRules(
+            parsing: "ann default/web", accounts: [1001: "ann", 1002: "bob"])
         #expect(isIssued(ask(&policy, try request(), userID: 1001)))
         #expect(isIssued(ask(&policy, try request("api", seed: 2), process: 2, userID: 0)))
         let answer = ask(&policy, try request(seed: 3), process: 3, userID: 1002)

@@ -40,7 +40,7 @@ struct ManagerFixture {
     mutating func sign(_ kind: ManagerStatement.Kind, _ other: ManagerFixture, keeping keys: [[UInt8]] = [])
         throws
     {
-        bundle = try bundle.taking([try statement(kind, other, keeping: keys)])
+        bundle = try bundle.applying([try statement(kind, other, keeping: keys)])
     }
 
     mutating func admit(_ number: UInt8) throws -> ManagerFixture {
@@ -54,7 +54,7 @@ struct ManagerFixture {
     @discardableResult
     mutating func hear(_ other: ManagerFixture) throws -> Bool {
         let before = bundle
-        bundle = try bundle.taking(other.bundle.roster.statements.reversed())
+        bundle = try bundle.applying(other.bundle.roster.statements.reversed())
         return bundle != before
     }
 
@@ -86,7 +86,7 @@ struct ManagerRosterTests {
         let staying = try first.issuer(50)
         let forged = try first.issuer(51)
         try second.sign(.removal, first, keeping: [staying.signingKey.keyID])
-        #expect(second.bundle.root(of: staying) == first.root && !second.bundle.isByActiveRoot(staying))
+        #expect(second.bundle.root(of: staying) == first.root && !second.bundle.isSignedByActiveRoot(staying))
         #expect(second.bundle.root(of: forged) == nil)
 
         let leaf = try TrustFixture().leafContents().signed(by: TrustFixture.signing(51))
@@ -162,7 +162,7 @@ struct ManagerRosterTests {
             try standby.statement(.takeover, standby), try first.statement(.removal, first),
             try ManagerStatement(canonical: changed),
         ]
-        #expect(try first.bundle.taking(offered) == first.bundle)
+        #expect(try first.bundle.applying(offered) == first.bundle)
         #expect(first.bundle.root(of: try standby.issuer(50)) == nil)
     }
 
@@ -180,7 +180,7 @@ struct ManagerRosterTests {
             let rule = Takeover(
                 hosts: [manager], revoked: revoked, silence: .seconds(600),
                 at: TrustFixture.now + .seconds(seconds))
-            return try first.bundle.taking([try host.statement(.takeover, host)], accepts: rule.accepts)
+            return try first.bundle.applying([try host.statement(.takeover, host)], accepts: rule.accepts)
                 != first.bundle
         }
         #expect(try accepts(standby, after: 600) && !accepts(standby, after: 599))
@@ -221,9 +221,9 @@ struct ManagerRosterTests {
         var first = try ManagerFixture(1)
         let second = try first.admit(2)
         let next = try ManagerFixture(3, first.bundle)
-        let rotated = try first.bundle.following(roots: [first.root, next.root]).following(roots: [next.root])
+        let rotated = try first.bundle.successor(roots: [first.root, next.root]).successor(roots: [next.root])
         #expect(rotated.roots == [next.root, second.root])
-        #expect(try rotated.taking(first.bundle.roster.statements) == rotated)
+        #expect(try rotated.applying(first.bundle.roster.statements) == rotated)
     }
 
     // MARK: Any history

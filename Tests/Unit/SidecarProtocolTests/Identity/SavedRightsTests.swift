@@ -73,14 +73,14 @@ struct ScriptInterpreterTests {
             ("#!/bin/sh", "/bin/sh", nil), ("#!\t/bin/a\tb\n", "/bin/a", "b"), ("#!bin/sh\n", "bin/sh", nil),
         ] as [(String, String, String?)])
     func named(head: String, path: String, argument: String?) throws {
-        let found = try #require(ScriptInterpreter.named(in: Array(head.utf8)))
+        let found = try #require(ScriptInterpreter.parseShebang(in: Array(head.utf8)))
         #expect(found.path == path && found.argument == argument)
     }
 
     @Test(
         "a binary, an empty shebang and a file without one have no interpreter",
         arguments: ["", "#", "#!", "#!\n", "#!  \n/x", "\u{7f}ELF", "echo #!/bin/sh"])
-    func none(head: String) { #expect(ScriptInterpreter.named(in: Array(head.utf8)) == nil) }
+    func none(head: String) { #expect(ScriptInterpreter.parseShebang(in: Array(head.utf8)) == nil) }
 
     @Test("the length of an interpreter's path is limited")
     func limit() {

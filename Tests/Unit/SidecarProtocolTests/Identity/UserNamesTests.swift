@@ -7,7 +7,7 @@ struct UserNamesTests {
 
     private func permits(_ name: String, _ user: UInt32, _ file: String = "") throws -> Bool {
         let parts = name.split(separator: "/").map(String.init)
-        return try UserNames(parsing: file, accounts: UserNamesTests.accounts)
+        return try UserWorkloadRules(parsing: file, accounts: UserNamesTests.accounts)
             .permits(try WorkloadName(namespace: parts[0], name: parts[1]), userID: user)
     }
 
@@ -46,8 +46,8 @@ struct UserNamesTests {
         "a line that can't be read names itself, and no line counts",
         arguments: ["ann", "ann a/b/c", "ann sh op!/x", ": web"])
     func mistakes(line: String) {
-        let error = #expect(throws: UserNamesError.self) {
-            try UserNames(parsing: "bob play/*\n\(line)\n", accounts: [:])
+        let error = #expect(throws: UserWorkloadRulesError.self) {
+            try UserWorkloadRules(parsing: "bob play/*\n\(line)\n", accounts: [:])
         }
         #expect(error?.line == 2)
         #expect(error?.description.hasPrefix("/etc/mesh/users:2: ") == true)
@@ -55,14 +55,14 @@ struct UserNamesTests {
 
     @Test("a refusal says what to call it, or which line to add")
     func refusals() throws {
-        let names = UserNames(accounts: UserNamesTests.accounts)
+        let names = UserWorkloadRules(accounts: UserNamesTests.accounts)
         let web = try WorkloadName(namespace: "default", name: "web")
         #expect(
-            names.refusal(of: web, userID: 1001)
+            names.refusalMessage(of: web, userID: 1001)
                 == "user ann may not run as default/web on this host: name it ann/web, or have root add the line"
                 + " `ann default/web` to /etc/mesh/users")
         #expect(
-            names.refusal(of: web, userID: 7)
+            names.refusalMessage(of: web, userID: 7)
                 == "user 7 may not run as default/web on this host: have root add the line `7 default/web` to"
                 + " /etc/mesh/users")
     }

@@ -32,7 +32,7 @@ import Testing
         #expect(plain.treeName == plain.hash && Self.image.treeName == plain.hash + ".one")
         // The digest becomes a path.
         let bad = StoredImage(name: "x", digest: "sha256:../../x")
-        #expect(throws: VersionedFields.Refusal.self) { try StoredImage(canonical: bad.encoded()) }
+        #expect(throws: VersionedFields.DecodingFailure.self) { try StoredImage(canonical: bad.encoded()) }
     }
 
     private func program(
@@ -145,8 +145,8 @@ enum ImageProperties {
     /// A name is the same image however it is written.
     @Sendable static func name(_ bytes: [UInt8]) {
         guard let name = try? ImageName(parsing: String(decoding: bytes, as: UTF8.self)) else { return }
-        precondition((try? ImageName(parsing: name.familiar)) == name)
-        precondition(!name.full.contains(" ") && !name.full.hasPrefix("-"))
+        precondition((try? ImageName(parsing: name.shortName)) == name)
+        precondition(!name.fullName.contains(" ") && !name.fullName.hasPrefix("-"))
     }
 
     /// A file of an image gives no rights that it doesn't name.

@@ -12,7 +12,7 @@ struct BackupTests {
         var writer = fresh
         let pieces: [[UInt8]] = [[1, 2], [3], []]
         let sealed = pieces.map { writer.seal($0) }
-        #expect(sealed.allSatisfy { PassphraseSeal.length(Array($0.prefix(4))) == $0.count - 4 })
+        #expect(sealed.allSatisfy { PassphraseSeal.pieceLength(Array($0.prefix(4))) == $0.count - 4 })
         let bodies = sealed.map { Array($0.dropFirst(4)) }
         func opened(_ bodies: [[UInt8]], by seal: PassphraseSeal) -> [[UInt8]?] {
             var seal = seal
@@ -27,8 +27,9 @@ struct BackupTests {
 
     @Test("a backup piece is limited to a megabyte, and a foreign file header is rejected")
     func limits() {
-        #expect(PassphraseSeal.length([0, 0x10, 0, 16]) == PassphraseSeal.pieceBytesMaximum + 16)
-        #expect(PassphraseSeal.length([0, 0x10, 0, 17]) == nil && PassphraseSeal.length([0, 1]) == nil)
+        #expect(PassphraseSeal.pieceLength([0, 0x10, 0, 16]) == PassphraseSeal.pieceBytesMaximum + 16)
+        #expect(
+            PassphraseSeal.pieceLength([0, 0x10, 0, 17]) == nil && PassphraseSeal.pieceLength([0, 1]) == nil)
         #expect(!PassphraseSeal.isHeader(header.reversed()))
     }
 }

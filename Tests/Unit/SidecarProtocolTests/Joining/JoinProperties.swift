@@ -69,7 +69,7 @@ enum JoinProperties {
     /// No changed statement is taken.
     @Sendable private static func statement(_ bytes: [UInt8]) {
         guard let statement = try? ManagerStatement(canonical: bytes), let first = try? ManagerFixture(1),
-            let next = try? first.bundle.taking([statement])
+            let next = try? first.bundle.applying([statement])
         else { return }
         precondition(next == first.bundle || statement.host == "h2" && statement.kind == .admission)
     }

@@ -61,7 +61,7 @@ import Testing
         var core = try core(egress: ["mail.example.com:25"])
         var configuration = core.configuration
         for text in ["page=web", "page=shop/my-db", "mail=mail.example.com"] {
-            configuration.names.append(try ConfigurationGrammar.knownName(text, namespace: "default"))
+            configuration.names.append(try ConfigurationGrammar.nameAlias(text, namespace: "default"))
         }
         var effects: [SidecarCore.Effect] = []
         core.handle(.configuration(configuration), at: core.now, effects: &effects)

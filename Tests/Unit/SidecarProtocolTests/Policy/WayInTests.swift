@@ -36,7 +36,7 @@ struct WayInTests {
     private static let ofCaller: Set<Place> = [
         .acceptsCaller, .acceptsEverybody, .policyAllowsCaller, .policyDeniesCaller,
     ]
-    private static let rows: [WayIn: Row] = [
+    private static let rows: [IngressRoute: Row] = [
         .peer: Row(caller: edge, hasLine: false, header: edge, binding: ofCaller),
         .besidePort: Row(caller: edge, isBeside: true, header: edge, binding: ofCaller),
         .forwardedPort: Row(caller: edge, isForwarded: true, header: edge, binding: ofCaller),
@@ -48,14 +48,15 @@ struct WayInTests {
     ]
 
     /// Rules that name one party in one list add up, as the guide says, so neither of such a pair refuses its own path.
-    private static func addsUp(_ one: Place, _ other: Place, on way: WayIn) -> Bool {
+    private static func addsUp(_ one: Place, _ other: Place, on way: IngressRoute) -> Bool {
         let pair: Set<Place> = [one, other]
         if pair == [.acceptsOutside, .acceptsEverybody] { return way.isOutside }
         if pair == [.acceptsCaller, .acceptsEverybody] { return rows[way]?.caller == edge }
         return false
     }
 
-    private func isRefused(by place: Place, among places: Set<Place>, _ way: WayIn, _ row: Row) -> Bool {
+    private func isRefused(by place: Place, among places: Set<Place>, _ way: IngressRoute, _ row: Row) -> Bool
+    {
         guard row.binding.contains(place) else { return false }
         // On a forwarder `*/*` binds twice, and the other entry lifts only one of the two lists.
         let bindsTwice = place == .acceptsEverybody && way == .forwarder
@@ -125,19 +126,19 @@ struct WayInTests {
         let opener = WorkloadConfiguration(workload: Self.edge)
         var line = Publication(port: ServicePort(80, .tcp), target: 8080, callee: Self.api)
         line.isForwarded = true
-        #expect(WayIn(of: opener, to: Self.api, by: line) == .forwarder)
+        #expect(IngressRoute(of: opener, to: Self.api, by: line) == .forwarder)
         #expect(PolicyQuestion.entry(line, of: opener, PolicySubject(Self.edge))?.from == .outside)
     }
 
-    @Test("one rule, and any two, bind exactly the clients that they name", arguments: WayIn.allCases)
-    func rules(way: WayIn) throws {
+    @Test("one rule, and any two, bind exactly the clients that they name", arguments: IngressRoute.allCases)
+    func rules(way: IngressRoute) throws {
         let row = try #require(Self.rows[way], "add a row for this way in")
         var opener = WorkloadConfiguration(workload: row.caller)
         opener.isBeside = row.isBeside
         var line = Publication(port: ServicePort(80, .tcp), target: 8080, callee: Self.api)
         line.isForwarded = row.isForwarded
         if row.isForwarded { line.address = IPAddress(v4: 0x7F00_0001) }
-        #expect(WayIn(of: opener, to: Self.api, by: row.hasLine ? line : nil) == way)
+        #expect(IngressRoute(of: opener, to: Self.api, by: row.hasLine ? line : nil) == way)
         if row.hasLine {
             let asksPolicy: Bool = PolicyQuestion.entry(line, of: opener, PolicySubject(row.caller)) != nil
             #expect(

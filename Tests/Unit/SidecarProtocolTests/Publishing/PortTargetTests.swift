@@ -39,17 +39,17 @@ import Workloads
     @Test("a port relay's target round-trips through its text, and malformed text is rejected")
     func words() throws {
         for word in ["10001=vault.shop.mesh:8080", "10002/udp=vault.shop.mesh:53"] {
-            #expect(PortTarget(word)?.word == word)
+            #expect(PortTarget(word)?.commandArgument == word)
         }
         for word in ["", "10001", "10001=vault:8080", "0=a.b.mesh:1", "1=a.b.mesh:0", "1=a.b.example:2"] {
             #expect(PortTarget(word) == nil, "\(word)")
         }
         #expect(
-            portRelay.way(of: portRelay.publish[0])?.callee == vault
-                && portRelay.way(of: portRelay.publish[1])?.target == 53)
+            portRelay.forwardingTarget(of: portRelay.publish[0])?.callee == vault
+                && portRelay.forwardingTarget(of: portRelay.publish[1])?.target == 53)
         var own = portRelay
         own.workload = vault
-        #expect(own.way(of: own.publish[0]) == nil)
+        #expect(own.forwardingTarget(of: own.publish[0]) == nil)
         let long = try WorkloadName(namespace: "n", name: String(repeating: "a", count: 63))
         #expect(long.portRelay.name.hasPrefix("door-") && long.portRelay != vault.portRelay)
         #expect(vault.portRelay.description == "mesh/shop-vault")
@@ -83,14 +83,14 @@ import Workloads
     }
 
     private var gateway: WorkloadConfiguration {
-        var gateway = portRelay.withoutRelay
+        var gateway = portRelay.withoutRelayProgram
         gateway.workload = .gateway
         return gateway
     }
 
     @Test("a port relay's config runs without its program")
     func withoutRelay() {
-        let direct = portRelay.withoutRelay
+        let direct = portRelay.withoutRelayProgram
         #expect(direct.isGateway && direct.contradictions().isEmpty)
         #expect(direct.publish.map(\.spelling) == ["443:shop/vault:8080", "53:shop/vault:53/udp"])
     }
@@ -99,7 +99,7 @@ import Workloads
         "a policy about the callee holds at its port relay and at a gateway, and one about the port relay, too",
         arguments: 0..<3)
     func entry(form: Int) {
-        let portRelay = [portRelay, portRelay.withoutRelay, gateway][form]
+        let portRelay = [portRelay, portRelay.withoutRelayProgram, gateway][form]
         func isAllowed(
             _ rules: PolicyRule..., unmatched: PolicyDocument.Unmatched = .configs, index: Int = 0
         ) -> Bool {

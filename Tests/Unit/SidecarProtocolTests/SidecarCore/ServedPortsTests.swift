@@ -14,7 +14,7 @@ import Testing
         configuration.serves = serves
         configuration.accepts = [.init(from: IdentityPattern(namespace: .any, name: .any), ports: [])]
         let read = try WorkloadConfiguration(canonical: configuration.encoded())
-        #expect(read == configuration && read.servesWhatListens && read.contradictions().isEmpty)
+        #expect(read == configuration && read.servesDetectedPorts && read.contradictions().isEmpty)
         return read.served(of: listeners).map(\.description)
     }
 
@@ -47,7 +47,7 @@ import Testing
     @Test("a port may lead to another one of the program's, which a flag can change")
     func targets() throws {
         let key = try #require(ConfigurationKey.named("serves"))
-        let names = ConfigurationNames(namespace: "default", trustDomain: nil)
+        let names = NameResolutionContext(namespace: "default", trustDomain: nil)
         func read(_ texts: [String]) throws -> WorkloadConfiguration {
             var configuration = WorkloadConfiguration(
                 workload: try WorkloadName(namespace: "default", name: "a"))
@@ -75,7 +75,7 @@ import Testing
     @Test("of a range, the ports that the program has open are served")
     func ranges() throws {
         let key = try #require(ConfigurationKey.named("serves"))
-        let names = ConfigurationNames(namespace: "default", trustDomain: nil)
+        let names = NameResolutionContext(namespace: "default", trustDomain: nil)
         var read = WorkloadConfiguration(workload: try WorkloadName(namespace: "default", name: "a"))
         for text in ["50000-50100/udp", "7000-7000", "8000-8001"] { try key.read(text, names, &read) }
         read.accepts = [.init(from: IdentityPattern(namespace: .any, name: .any), ports: [50_050])]
@@ -96,7 +96,7 @@ import Testing
         let own = IPAddress(v4: 0xC612_0105)
         let twin = IPAddress(high: 0xFD00 << 48, low: 0x0105)
         func isReached(_ address: IPAddress, isIPv6Only: Bool = false, hasIPv6: Bool = true) -> Bool {
-            ListeningScope(address, isIPv6Only: isIPv6Only).isReached(own: own, twin: hasIPv6 ? twin : nil)
+            ListeningScope(address, isIPv6Only: isIPv6Only).isReachable(own: own, twin: hasIPv6 ? twin : nil)
         }
         for number: UInt32 in [0, 0x7F00_0001, 0xC612_0105] { #expect(isReached(IPAddress(v4: number))) }
         // 127.0.0.2, and where clients from outside come.

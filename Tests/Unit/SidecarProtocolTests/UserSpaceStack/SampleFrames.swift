@@ -9,7 +9,7 @@ struct SampleFrames {
     static let hardware = HardwareAddress(number: 0x0200_0000_0001)
 
     var hardware = SampleFrames.hardware
-    var toHardware = MeshRange.original.gatewayHardware
+    var toHardware = MeshRange.original.gatewayMACAddress
     var source = SampleFrames.own
     var destination = SampleFrames.peer
     var timeToLive: UInt8 = 64

@@ -26,7 +26,7 @@ struct LaunchFlagsTests {
     private func flags(_ texts: [String: [String]] = texts) throws -> LaunchFlags {
         var flags = LaunchFlags()
         flags.givesCommand = !texts.isEmpty
-        let names = ConfigurationNames(namespace: "default", trustDomain: nil)
+        let names = NameResolutionContext(namespace: "default", trustDomain: nil)
         for (name, texts) in texts {
             let key = try #require(ConfigurationKey.named(name))
             for text in texts { try flags.read(text, of: key, names) }
@@ -80,16 +80,16 @@ struct LaunchFlagsTests {
         file.serves = [ServicePort(80, .tcp), ServicePort(90, .tcp)]
         file.accepts = [.init(from: from, ports: [90])]
         var merged = file
-        LaunchFlags().extend(&merged)
+        LaunchFlags().apply(&merged)
         #expect(merged == file)
         let flags = try flags()
-        flags.extend(&merged)
+        flags.apply(&merged)
         #expect(merged.version == "2" && merged.datapath == .slirp && merged.user == .named("www-data"))
         #expect(merged.serves == file.serves)
         #expect(merged.accepts == [.init(from: from, ports: [80])])
         #expect(merged.egress == [.init(host: "example.com", port: 443)])
         let once = merged
-        flags.extend(&merged)
+        flags.apply(&merged)
         #expect(merged == once)
     }
 }

@@ -101,7 +101,7 @@ struct RequestRuleTests {
     func denial() throws {
         let rule = try RequestRule(parsing: "GET /admin/*")
         func isDenied(_ target: String) -> Bool {
-            RequestPath(target: Array(target.utf8))?.looseReadings.map {
+            RequestPath(target: Array(target.utf8))?.lenientInterpretations.map {
                 rule.denies("HEAD", looseReadings: $0)
             } ?? true
         }
@@ -134,10 +134,10 @@ struct RequestRuleTests {
                 allowed += 1
                 #expect(isInside, "\(target)")
             }
-            guard isInside, let readings = path.looseReadings else { continue }
+            guard isInside, let readings = path.lenientInterpretations else { continue }
             inside += 1
             #expect(
-                rule.denies("GET", looseReadings: readings, hasHiddenSegments: path.hasHiddenSegments),
+                rule.denies("GET", looseReadings: readings, hasHiddenSegments: path.hasAmbiguousSegments),
                 "\(target)")
         }
         #expect(allowed > 1_000 && inside > allowed)
@@ -155,7 +155,8 @@ struct RequestRuleTests {
                 let shown = RequestPath.printable(bytes)
                 precondition(shown.utf8.allSatisfy { (0x21...0x7E).contains($0) })
                 guard let path = RequestPath(target: bytes), prefix.allows("GET", path) else { return }
-                precondition(path.looseReadings.map { prefix.denies("GET", looseReadings: $0) } != false)
+                precondition(
+                    path.lenientInterpretations.map { prefix.denies("GET", looseReadings: $0) } != false)
                 precondition(shown.hasPrefix("/items/") && !shown.contains("/../"))
             }
         )

@@ -22,10 +22,10 @@ import Testing
         ])
     func reads(text: String, full: String, familiar: String) throws {
         let name = try ImageName(parsing: text)
-        #expect(name.full == full && name.reference == full && name.familiar == familiar)
+        #expect(name.fullName == full && name.reference == full && name.shortName == familiar)
         // Both spellings parse to the same image.
-        #expect(try ImageName(parsing: name.familiar) == name)
-        #expect(try ImageName(parsing: name.full) == name)
+        #expect(try ImageName(parsing: name.shortName) == name)
+        #expect(try ImageName(parsing: name.fullName) == name)
     }
 
     @Test("a digest stands before a tag, and a registry of this host is known for one")
@@ -35,10 +35,10 @@ import Testing
         #expect(both.reference == "docker.io/library/nginx@" + digest && both.tag == "1.27")
         #expect(try ImageName(parsing: "nginx@" + digest).tag == nil)
         for text in ["localhost:5000/x", "localhost/x", "127.0.0.2:5000/x", "[::1]:5000/x"] {
-            #expect(try ImageName(parsing: text).isLocal, "\(text)")
+            #expect(try ImageName(parsing: text).hasLocalRegistry, "\(text)")
         }
         for text in ["nginx", "localhost.example/x", "10.0.0.1:5000/x"] {
-            #expect(try !ImageName(parsing: text).isLocal, "\(text)")
+            #expect(try !ImageName(parsing: text).hasLocalRegistry, "\(text)")
         }
     }
 

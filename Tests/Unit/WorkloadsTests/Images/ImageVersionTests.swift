@@ -17,8 +17,8 @@ import Testing
         var configuration = WorkloadConfiguration(
             workload: try WorkloadName(namespace: "default", name: "web"))
         configuration.image.name = image
-        #expect(configuration.statedVersion == version)
+        #expect(configuration.effectiveVersion == version)
         configuration.version = "7"
-        #expect(configuration.statedVersion == "7")
+        #expect(configuration.effectiveVersion == "7")
     }
 }

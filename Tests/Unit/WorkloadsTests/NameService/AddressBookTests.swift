@@ -22,19 +22,20 @@ import Testing
         var book = AddressBook(domain: domain, hosts: [], specs: [web])
         let salt = book.salt(for: web, after: nil)
         book.add(spec("web", count: 50, salt: salt))
-        #expect(book.clashes.isEmpty && book.salt(for: web, after: salt) == salt)
+        #expect(book.collisions.isEmpty && book.salt(for: web, after: salt) == salt)
         let later = try #require(
             (0..<100_000).lazy.map { spec("s\($0)") }.first {
-                book.holders(at: VirtualAddresses.preferred($0.workload, domain: domain)).first?.label != nil
+                book.holders(at: VirtualAddresses.preferredAddress($0.workload, domain: domain)).first?.label
+                    != nil
             })
         book.add(later)
         #expect(
-            book.clashes.map { [$0.instance.workload, $0.other.workload] } == [
+            book.collisions.map { [$0.instance.workload, $0.other.workload] } == [
                 [web.workload, later.workload]
             ])
         let next = book.salt(for: web, after: salt)
         book.add(spec("web", count: 50, salt: next))
-        #expect(next != salt && book.clashes.isEmpty)
+        #expect(next != salt && book.collisions.isEmpty)
     }
 
     @Test(
@@ -48,7 +49,7 @@ import Testing
         let given = tags.map { table.assign(web, instance: $0) }
         #expect(given.contains(nil) && Set(given.compactMap { $0 }).count == given.count { $0 != nil })
         for case (let tag, let address?) in zip(tags, given) {
-            #expect(address == VirtualAddresses.preferred(web, instance: tag, domain: domain))
+            #expect(address == VirtualAddresses.preferredAddress(web, instance: tag, domain: domain))
         }
         #expect(table.encoded() == saved)
         for number in 0..<300 {
@@ -73,5 +74,5 @@ import Testing
     }
 
     @Test(arguments: ["", "2", "2 65536", "2 x", "A 0", "a.b 0", String(repeating: "a", count: 61) + " 0"])
-    func badStatement(_ text: String) { #expect(InstanceStatement(parsing: text.utf8) == nil) }
+    func badStatement(_ text: String) { #expect(InstanceAddressInfo(parsing: text.utf8) == nil) }
 }

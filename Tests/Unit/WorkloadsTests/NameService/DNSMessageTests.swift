@@ -47,10 +47,10 @@ import Workloads
         let question = try DNSQuestion(reading: query("web.mesh", type: 1))
         let long = question.answer(addresses: (0..<40).map { IPAddress(v4: UInt32($0)) })
         #expect(long.count > 512)
-        let short = question.fitting(long)
+        let short = question.truncatedToFit(long)
         #expect(short.count <= 512 && short[2] & 0x02 != 0 && short[7] == 0)
         let fits = question.answer(addresses: [IPAddress(v4: 1)])
-        #expect(question.fitting(fits) == fits)
+        #expect(question.truncatedToFit(fits) == fits)
     }
 
     @Test("every cut and every changed byte is refused or read, never trapped")
@@ -62,7 +62,7 @@ import Workloads
                 var bytes = whole
                 bytes[index] = value
                 if let question = try? DNSQuestion(reading: bytes) {
-                    _ = question.fitting(question.answer(pointer: "a.mesh"))
+                    _ = question.truncatedToFit(question.answer(pointer: "a.mesh"))
                 }
             }
         }
@@ -72,26 +72,26 @@ import Workloads
     func refusals() {
         var response = query("web.mesh", type: 1)
         response[2] |= 0x80
-        #expect(throws: DNSRefusal.drop) { try DNSQuestion(reading: response) }
+        #expect(throws: DNSQueryError.drop) { try DNSQuestion(reading: response) }
         var update = query("web.mesh", type: 1)
         update[2] = 5 << 3
-        #expect(throws: DNSRefusal.answer(id: 0x1234, code: DNSCode.notImplemented)) {
+        #expect(throws: DNSQueryError.answer(id: 0x1234, code: DNSCode.notImplemented)) {
             try DNSQuestion(reading: update)
         }
-        #expect(throws: DNSRefusal.drop) { try DNSQuestion(reading: [1, 2, 3]) }
+        #expect(throws: DNSQueryError.drop) { try DNSQuestion(reading: [1, 2, 3]) }
     }
 
     @Test(
         "names of the mesh are told from others",
         arguments: [
-            ("web.mesh", MeshNames.Reading.workload(try! WorkloadName(namespace: "own", name: "web"))),
+            ("web.mesh", MeshNames.ParsedName.workload(try! WorkloadName(namespace: "own", name: "web"))),
             ("web.shop.mesh", .workload(try! WorkloadName(namespace: "shop", name: "web"))),
             ("mesh", .meshOther), ("a.b.c.mesh", .meshOther), ("-.mesh", .meshOther),
             ("state.mesh", .meshOther), ("example.org", .outside), ("", .outside),
             ("4.1.18.198.in-addr.arpa", .reverse(IPAddress(v4: 0xC612_0104))),
             ("04.1.18.198.in-addr.arpa", .outside),
         ])
-    func names(name: String, reading: MeshNames.Reading) {
-        #expect(MeshNames.read(name, namespace: "own") == reading)
+    func names(name: String, reading: MeshNames.ParsedName) {
+        #expect(MeshNames.parse(name, namespace: "own") == reading)
     }
 }

@@ -13,7 +13,7 @@ struct RangeChoiceTests {
         var choice = RangeChoice(configuration)
         choice.hostNetworks = try host.map { try IPNetwork(parsing: $0) }
         change(&choice)
-        #expect(LaunchRanges(file: choice.ranges.file) == choice.ranges)
+        #expect(LaunchRanges(file: choice.ranges.fileContents) == choice.ranges)
         return "\(choice.ranges.own)" + (choice.ranges.alias.map { " and \($0)" } ?? "")
     }
 
@@ -69,8 +69,9 @@ struct RangeChoiceTests {
 
     @Test("a host's own name server at such an address doesn't make it a workload")
     func resolver() {
-        #expect(!WorkloadResolver.isNamed(in: Array("nameserver 10.0.0.53\n".utf8)))
+        #expect(!WorkloadResolver.isConfigured(in: Array("nameserver 10.0.0.53\n".utf8)))
         #expect(
-            WorkloadResolver.isNamed(in: Array("nameserver 10.198.0.53\n\(WorkloadResolver.options)\n".utf8)))
+            WorkloadResolver.isConfigured(
+                in: Array("nameserver 10.198.0.53\n\(WorkloadResolver.options)\n".utf8)))
     }
 }

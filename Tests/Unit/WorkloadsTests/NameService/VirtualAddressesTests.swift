@@ -14,7 +14,7 @@ import Workloads
     @Test("one's own address is the one that its hash prefers")
     func ownAddress() {
         let table = VirtualAddresses(domain: domain, own: own)
-        #expect(table.address(of: own) == VirtualAddresses.preferred(own, domain: domain))
+        #expect(table.address(of: own) == VirtualAddresses.preferredAddress(own, domain: domain))
     }
 
     @Test("no two identities share an address, and each keeps its own")
@@ -38,8 +38,8 @@ import Workloads
         let assigned = table.assign(name(1))
         let address = try #require(assigned).address
         #expect(table.workload(at: address) == name(1))
-        #expect(table.workload(at: VirtualAddresses.localHalf(of: address)) == name(1))
-        #expect(VirtualAddresses.localHalf(of: address) >> 16 == 0xC613)
+        #expect(table.workload(at: VirtualAddresses.loopbackSourceAddress(of: address)) == name(1))
+        #expect(VirtualAddresses.loopbackSourceAddress(of: address) >> 16 == 0xC613)
         #expect(table.workload(at: 0xC612_0035) == nil)
     }
 

@@ -17,9 +17,10 @@ struct DiscoveryTests {
         let host = Self.host
         let text: [UInt8] = [0, 0, 16, 0, 1, 0, 0, 0, 120, 0, 4] + own.bytes
         #expect(
-            DiscoveryGroup.mdns.rewritten(Self.record + own.bytes + text, own: own, as: host) == Self.record
+            MulticastDiscoveryGroup.mdns.rewritten(Self.record + own.bytes + text, own: own, as: host) == Self
+                .record
                 + host.bytes + text)
-        let notice = DiscoveryGroup.ssdp.rewritten(
+        let notice = MulticastDiscoveryGroup.ssdp.rewritten(
             Array("http://10.198.1.2:80/ http://10.198.1.23/".utf8), own: own, as: host)
         #expect(notice == Array("http://192.168.1.7:80/ http://10.198.1.23/".utf8))
     }
@@ -30,16 +31,18 @@ struct DiscoveryTests {
             let header: [UInt8] = [0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0]
             return header + [1, 0x80, 0, 0, 12, bit, 1, 0xC0, 12, 0, 1, bit, 1]
         }
-        #expect(DiscoveryGroup.mdns.askingGroup(query(0x80)) == query(0))
+        #expect(MulticastDiscoveryGroup.mdns.requestingMulticastAnswers(query(0x80)) == query(0))
         for count in query(0).indices {
-            #expect(DiscoveryGroup.mdns.askingGroup(Array(query(0x80).prefix(count))).count == count)
+            #expect(
+                MulticastDiscoveryGroup.mdns.requestingMulticastAnswers(Array(query(0x80).prefix(count)))
+                    .count == count)
         }
     }
 
     @Test("a changed packet is read or refused")
     func mutations() throws {
         let datagram = DiscoveryDatagram(
-            source: Endpoint(Self.own, 5353), destination: DiscoveryGroup.mdns.endpoint,
+            source: Endpoint(Self.own, 5353), destination: MulticastDiscoveryGroup.mdns.endpoint,
             data: Self.record + Self.own.bytes)
         #expect(DiscoveryDatagram(packet: datagram.packet) == datagram)
         let property: Mutations.Property = (
@@ -47,9 +50,11 @@ struct DiscoveryTests {
             { bytes in
                 guard let read = DiscoveryDatagram(packet: bytes) else { return }
                 precondition(DiscoveryDatagram(packet: read.packet) == read)
-                precondition(DiscoveryGroup.mdns.askingGroup(read.data).count == read.data.count)
                 precondition(
-                    DiscoveryGroup.mdns.rewritten(read.data, own: Self.own, as: Self.host).count
+                    MulticastDiscoveryGroup.mdns.requestingMulticastAnswers(read.data).count
+                        == read.data.count)
+                precondition(
+                    MulticastDiscoveryGroup.mdns.rewritten(read.data, own: Self.own, as: Self.host).count
                         == read.data.count)
             }
         )

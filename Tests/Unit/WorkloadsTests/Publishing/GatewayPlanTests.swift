@@ -56,10 +56,10 @@ import Workloads
         web.serves = [ServicePort(8080, .tcp)]
         web.accepts = [.init(from: try WorkloadName(namespace: "shop", name: "client").pattern, ports: [])]
         let published = [try Publication(parsing: "127.0.0.1:9000:9000")]
-        web.accept(.gateway, for: published)
+        web.allowCalls(.gateway, for: published)
         #expect(web.accepts.map(\.ports) == [[8080], [9000]] && web.contradictions().isEmpty)
         let once = web
-        web.accept(.gateway, for: published)
+        web.allowCalls(.gateway, for: published)
         #expect(web == once)
     }
 }

@@ -14,7 +14,7 @@ struct ProxyProtocolTests {
     func roundTrip(version: Publication.ProxyHeader) {
         for (client, server) in [(Self.client, Self.server), (Self.far, Self.far)] {
             let header = ProxyProtocol.header(version, from: client, to: server)
-            let expected = ProxyProtocol.Reading.header(.init(client: client, byteCount: header.count))
+            let expected = ProxyProtocol.ParseResult.header(.init(client: client, byteCount: header.count))
             #expect(ProxyProtocol.read(header + Array("GET /".utf8)) == expected)
             for count in 1..<header.count {
                 #expect(ProxyProtocol.read(Array(header.prefix(count))) == .incomplete, "\(count) bytes")

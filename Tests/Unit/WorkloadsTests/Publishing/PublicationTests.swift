@@ -60,7 +60,7 @@ struct PublicationTests {
     func callee() throws {
         var configuration = WorkloadConfiguration(workload: .gateway)
         let line = try Publication(parsing: "443:web:8443,from=192.0.2.0/24,proxy=v2", namespace: "shop")
-        #expect(try Publication(parsing: line.text) == line)
+        #expect(try Publication(parsing: line.spellingWithOptions) == line)
         configuration.publish = [line]
         #expect(configuration.contradictions().first?.error.fix.contains("--call shop/web:8443") == true)
         configuration.calls = [.init(target: try #require(line.callee), port: 8443)]
@@ -72,7 +72,7 @@ struct PublicationTests {
 
     @Test("a busy port leaves each other one its reserve, and a single port may have all")
     func shares() {
-        let shares = PortShares(maximum: 100)
+        let shares = PortConnectionQuota(maximum: 100)
         #expect(shares.hasRoom(own: 99, all: [99]) && !shares.hasRoom(own: 100, all: [100]))
         #expect(shares.hasRoom(own: 74, all: [74, 0]) && !shares.hasRoom(own: 75, all: [75, 0]))
         #expect(shares.hasRoom(own: 24, all: [75, 24]) && !shares.hasRoom(own: 25, all: [75, 25]))

@@ -5,7 +5,7 @@ import Workloads
 
 @Suite("What is kept of records")
 struct RecordBoundTests {
-    private typealias Series = RecordSweep.Series
+    private typealias Series = RecordSweep.InstanceRecords
 
     private static let now: Int64 = 1_800_000_000
 
@@ -18,8 +18,8 @@ struct RecordBoundTests {
             isRunning: isRunning)
     }
 
-    private func over(_ all: [Series], _ bounds: [String: RecordBound] = [:]) -> [String] {
-        RecordSweep(bounds: bounds).over(all, at: RecordBoundTests.now).map(\.instance)
+    private func over(_ all: [Series], _ bounds: [String: RecordRetention] = [:]) -> [String] {
+        RecordSweep(bounds: bounds).seriesToRemove(all, at: RecordBoundTests.now).map(\.instance)
     }
 
     @Test("a workload's newest records are kept, up to its bound, and those of what runs in any case")
@@ -32,7 +32,7 @@ struct RecordBoundTests {
         ]
         #expect(over(all) == ["big", "old"])
         #expect(over(all.filter { $0.instance != "big" }) == [])
-        #expect(over(all, ["a/web": RecordBound(bytes: 130 << 20)]) == [])
+        #expect(over(all, ["a/web": RecordRetention(bytes: 130 << 20)]) == [])
         // At the bound, and one byte past it.
         #expect(over([RecordBoundTests.series("a", mebibytes: 128)]) == [])
         var one = RecordBoundTests.series("a", mebibytes: 128)
@@ -45,7 +45,8 @@ struct RecordBoundTests {
         let day: Int64 = 86_400
         #expect(over([RecordBoundTests.series("a", age: 90 * day)]) == [])
         #expect(over([RecordBoundTests.series("a", age: 90 * day + 1)]) == ["a"])
-        #expect(over([RecordBoundTests.series("a", age: 2 * day)], ["a/web": RecordBound(days: 1)]) == ["a"])
+        #expect(
+            over([RecordBoundTests.series("a", age: 2 * day)], ["a/web": RecordRetention(days: 1)]) == ["a"])
         let launches = (0...Limits.recordSeriesMaximum).map {
             RecordBoundTests.series("\($0)", age: Int64($0), mebibytes: 0)
         }
@@ -58,7 +59,7 @@ struct RecordBoundTests {
             RecordBoundTests.series("\($0)", age: Int64($0), mebibytes: 64, of: "a/w\($0)")
         }
         #expect(over(all) == ["16", "17", "18", "19"])
-        #expect(over(all, ["a/w19": RecordBound(bytes: 1 << 30)]) == ["16", "17", "18"])
+        #expect(over(all, ["a/w19": RecordRetention(bytes: 1 << 30)]) == ["16", "17", "18"])
     }
 
     @Test("what is removed is told a line for each workload")
@@ -79,9 +80,9 @@ struct RecordBoundTests {
             ("1MiB,days=90", "1MiB"),
         ])
     func reads(_ text: String, _ spelling: String) throws {
-        let bound = try ConfigurationGrammar.recordBound(text)
+        let bound = try ConfigurationGrammar.recordRetention(text)
         #expect(bound.description == spelling)
-        #expect(try ConfigurationGrammar.recordBound(bound.description) == bound)
+        #expect(try ConfigurationGrammar.recordRetention(bound.description) == bound)
         var configuration = WorkloadConfiguration(workload: try WorkloadName(namespace: "a", name: "b"))
         configuration.recordBound = bound
         #expect(try WorkloadConfiguration(canonical: configuration.encoded()) == configuration)
@@ -91,6 +92,6 @@ struct RecordBoundTests {
         "an invalid record limit is refused",
         arguments: ["", "1", "1023KiB", "2PiB", "1GiB,days=0", "1GiB,keep=3", "none", "1GiB,"])
     func refuses(_ text: String) {
-        #expect(throws: ConfigurationError.self) { try ConfigurationGrammar.recordBound(text) }
+        #expect(throws: ConfigurationError.self) { try ConfigurationGrammar.recordRetention(text) }
     }
 }

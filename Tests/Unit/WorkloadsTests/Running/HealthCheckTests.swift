@@ -66,15 +66,15 @@ import Testing
         var check = HealthCheck(test: .probe(ServiceProbe(port: 1, path: nil)))
         check.interval = Limits.healthIntervalMinimum
         check.retries = Limits.healthRetriesMaximum
-        #expect(check.contradiction == nil)
+        #expect(check.validationError == nil)
         check.retries += 1
-        #expect(check.contradiction != nil)
+        #expect(check.validationError != nil)
         check.retries = 1
         check.interval = .milliseconds(9)
-        #expect(check.contradiction != nil)
+        #expect(check.validationError != nil)
         check.interval = Limits.healthDurationMaximum
-        #expect(check.contradiction == nil)
+        #expect(check.validationError == nil)
         check.timeout = .seconds(0)
-        #expect(check.contradiction != nil)
+        #expect(check.validationError != nil)
     }
 }

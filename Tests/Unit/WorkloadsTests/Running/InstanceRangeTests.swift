@@ -15,17 +15,17 @@ import Testing
     @Test("a range is read in any order and spelling, and written and read again")
     func range() throws {
         let placement = try place("most=10", "Min=2", "CPU=70 %", "memory=512 MiB", "down=never", "up=30s")
-        #expect(placement.count == .number(2) && placement.contradiction == nil)
+        #expect(placement.count == .number(2) && placement.autoscalingError == nil)
         let range = try #require(placement.range)
         #expect((range.least, range.most) == (2, 10))
         #expect(range.processor == .share(70) && range.memory == .each(512 << 20))
         #expect(range.downAfter == nil && range.upAfter == .seconds(30))
         var whole = placement
-        whole.budget = InstanceBudget(.share(50))
+        whole.budget = AvailabilityBudget(.share(50))
         #expect(try PlacementSettings(whole.item) == whole)
         // As it stands in a file.
         guard case .fields(let fields) = range.value else { throw CBORError.unexpected(field: "range") }
-        var again = InstanceRange()
+        var again = AutoscalingRange()
         for case (let name, .text(let text)) in fields { try again.read(name, text) }
         #expect(again == range)
         #expect(throws: ConfigurationError.self) { try self.place("500m") }
@@ -42,17 +42,17 @@ import Testing
 
     @Test("an instance range needs a maximum, a target, and reserves if the target is a percentage")
     func contradictions() throws {
-        #expect(try place("least=2", "processor=70%").contradiction?.what.contains("no max") == true)
-        #expect(try place("least=5", "most=4", "processor=70%").contradiction != nil)
-        #expect(try place("most=4").contradiction?.fix.contains("cpu") == true)
+        #expect(try place("least=2", "processor=70%").autoscalingError?.what.contains("no max") == true)
+        #expect(try place("least=5", "most=4", "processor=70%").autoscalingError != nil)
+        #expect(try place("most=4").autoscalingError?.fix.contains("cpu") == true)
         var none = try place("most=4", "processor=70%")
-        #expect(none.contradiction == nil)
-        none.reserve = PlacementSettings.Reserve()
-        #expect(none.contradiction?.fix == "add reserves: {processors: 0.5}")
+        #expect(none.autoscalingError == nil)
+        none.reserve = PlacementSettings.ResourceRequest()
+        #expect(none.autoscalingError?.fix == "add reserves: {processors: 0.5}")
         none.range?.processor = .each(200)
-        #expect(none.contradiction == nil)
+        #expect(none.autoscalingError == nil)
         none.isExclusive = true
-        #expect(none.contradiction != nil)
+        #expect(none.autoscalingError != nil)
     }
 
     @Test("digests are stored by image name, and a bare digest applies to any image")

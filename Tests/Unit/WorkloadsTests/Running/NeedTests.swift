@@ -8,11 +8,11 @@ import Testing
     private func name(_ text: String) -> WorkloadName { try! WorkloadName(namespace: "default", name: text) }
 
     private func circle(_ needs: [String: [String]]) -> [String]? {
-        var all: [WorkloadName: [Need]] = [:]
+        var all: [WorkloadName: [StartDependency]] = [:]
         for (from, targets) in needs {
-            all[name(from)] = targets.map { Need(workload: name($0), condition: .started) }
+            all[name(from)] = targets.map { StartDependency(workload: name($0), condition: .started) }
         }
-        return Need.circle(among: all)?.map(\.name)
+        return StartDependency.dependencyCycle(among: all)?.map(\.name)
     }
 
     @Test("a dependency cycle is reported with only its members, and a diamond isn't a cycle")
@@ -31,15 +31,15 @@ import Testing
     @Test("needs are read in docker's words, too, and those that aren't known name the right ones")
     func grammar() throws {
         for (text, condition) in [
-            ("db", Need.Condition.started), ("db:healthy", .healthy),
+            ("db", StartDependency.Condition.started), ("db:healthy", .healthy),
             ("db:started", .started), ("db:completed", .completed), ("db:service_started", .started),
             ("default/db:service_healthy", .healthy),
             ("db:service_completed_successfully", .completed),
         ] {
-            let need = try ConfigurationGrammar.need(text, namespace: "default")
-            #expect(need == Need(workload: name("db"), condition: condition))
-            #expect(try Need(need.item) == need)
-            #expect(try ConfigurationGrammar.need(need.spelling, namespace: "other") == need)
+            let need = try ConfigurationGrammar.startDependency(text, namespace: "default")
+            #expect(need == StartDependency(workload: name("db"), condition: condition))
+            #expect(try StartDependency(need.item) == need)
+            #expect(try ConfigurationGrammar.startDependency(need.spelling, namespace: "other") == need)
         }
         for (text, what, fix) in [
             (
@@ -53,22 +53,22 @@ import Testing
             ("a/b/c", #""a/b/c" is not a valid workload name"#, "write NAME or NAMESPACE/NAME"),
         ] {
             #expect(throws: ConfigurationError(what, fix: fix)) {
-                try ConfigurationGrammar.need(text, namespace: "default")
+                try ConfigurationGrammar.startDependency(text, namespace: "default")
             }
         }
         for text in ["", ":healthy"] {
             #expect(throws: ConfigurationError.self, "\(text)") {
-                try ConfigurationGrammar.need(text, namespace: "default")
+                try ConfigurationGrammar.startDependency(text, namespace: "default")
             }
         }
-        #expect(try ConfigurationGrammar.restart("no") == .never)
-        #expect(try ConfigurationGrammar.restart("unless-stopped") == .always)
+        #expect(try ConfigurationGrammar.restartPolicy("no") == .never)
+        #expect(try ConfigurationGrammar.restartPolicy("unless-stopped") == .always)
         for (text, fix) in [
             ("on-failure:5", "write on-failure; it retries indefinitely with growing delays"),
             ("sometimes", "write always, on-failure or no"),
         ] {
             #expect(throws: ConfigurationError("unknown restart policy \(text)", fix: fix)) {
-                try ConfigurationGrammar.restart(text)
+                try ConfigurationGrammar.restartPolicy(text)
             }
         }
     }

@@ -5,21 +5,21 @@ import Testing
 
 @Suite struct ProgramSetTests {
     private static let begin = MonotonicTime(nanoseconds: 1_000_000_000_000)
-    private static let signal15: ProgramSet.Order = .signal(15)
+    private static let signal15: ProgramSupervisor.Action = .signal(15)
 
     /// `a` and `b`, both started.
     private static func running(
-        _ ends: String, a: WorkloadSpec.Restart = .never, b: WorkloadSpec.Restart = .never
-    ) -> ProgramSet {
+        _ ends: String, a: WorkloadSpec.RestartPolicy = .never, b: WorkloadSpec.RestartPolicy = .never
+    ) -> ProgramSupervisor {
         var programs = [
             WorkloadProgram(name: "a", command: ["a"]), WorkloadProgram(name: "b", command: ["b"]),
         ]
         (programs[0].restart, programs[1].restart) = (a, b)
-        var set = ProgramSet(programs, ends: ends, at: begin)
-        #expect(set.orders(at: begin) == [.start(0), .start(1)])
-        set.started(0, at: begin)
-        set.started(1, at: begin)
-        #expect(set.orders(at: begin) == [] && set.next == nil && set.outcome == nil)
+        var set = ProgramSupervisor(programs, ends: ends, at: begin)
+        #expect(set.dueActions(at: begin) == [.start(0), .start(1)])
+        set.programStarted(0, at: begin)
+        set.programStarted(1, at: begin)
+        #expect(set.dueActions(at: begin) == [] && set.nextDeadline == nil && set.outcome == nil)
         return set
     }
 
@@ -29,95 +29,95 @@ import Testing
         var now = Self.begin
         var pauses: [UInt64] = []
         for _ in 0..<12 {
-            set.ended(0, 1 << 8, at: now)
-            let next = try #require(set.next)
+            set.programExited(0, 1 << 8, at: now)
+            let next = try #require(set.nextDeadline)
             pauses.append((next - now).milliseconds)
             now = next
-            #expect(set.orders(at: now) == [.start(0)])
-            set.started(0, at: now)
+            #expect(set.dueActions(at: now) == [.start(0)])
+            set.programStarted(0, at: now)
         }
         #expect(pauses.prefix(3) == [100, 200, 400] && pauses.suffix(2) == [60_000, 60_000])
         // A program that has run for a minute resets its backoff.
-        set.ended(0, 0, at: now + .seconds(60))
-        #expect(set.next == now + .seconds(60) + .milliseconds(100))
-        let standing = set.standings(at: now, wall: 5_000)[0]
+        set.programExited(0, 0, at: now + .seconds(60))
+        #expect(set.nextDeadline == now + .seconds(60) + .milliseconds(100))
+        let standing = set.statuses(at: now, wall: 5_000)[0]
         #expect(
             standing
                 == ProgramStatus(
                     name: "a", isRunning: false, startsAgain: true, since: 0, restarts: 12, lastEnd: 0))
-        let standings = set.standings(at: now, wall: 5_000)
+        let standings = set.statuses(at: now, wall: 5_000)
         #expect(ProgramStatus.read(ProgramStatus.encoded(standings)) == standings)
     }
 
     @Test("a program waits for its dependencies, and a helper is stopped when the others end")
     func needs() throws {
-        func set(_ restart: WorkloadSpec.Restart) throws -> ProgramSet {
+        func set(_ restart: WorkloadSpec.RestartPolicy) throws -> ProgramSupervisor {
             var programs = ["main", "first", "second"].map { WorkloadProgram(name: $0, command: ["x"]) }
             programs[0].needs = [try .init(parsing: "second")]
             programs[0].restart = .never
             programs[1].restart = restart
             programs[2].needs = [try .init(parsing: "first:completed")]
             programs[2].isHelper = true
-            return ProgramSet(programs, ends: "all", at: Self.begin)
+            return ProgramSupervisor(programs, ends: "all", at: Self.begin)
         }
         var pod = try set(.onFailure)
-        #expect(pod.orders(at: Self.begin) == [.start(1)])
-        pod.started(1, at: Self.begin)
-        #expect(pod.orders(at: Self.begin) == [] && pod.next == nil)
-        pod.ended(1, 1 << 8, at: Self.begin)
-        let again = try #require(pod.next)
-        #expect(pod.orders(at: again) == [.start(1)])
-        pod.started(1, at: again)
-        pod.ended(1, 0, at: again)
-        #expect(pod.orders(at: again) == [.start(2)])
-        pod.started(2, at: again)
-        #expect(pod.orders(at: again) == [.start(0)])
-        pod.started(0, at: again)
-        pod.ended(0, 3 << 8, at: again)
-        #expect(pod.orders(at: again) == [Self.signal15] && pod.outcome == nil)
-        pod.ended(2, 15, at: again)
-        #expect(pod.orders(at: again) == [] && pod.outcome == 3 << 8)
+        #expect(pod.dueActions(at: Self.begin) == [.start(1)])
+        pod.programStarted(1, at: Self.begin)
+        #expect(pod.dueActions(at: Self.begin) == [] && pod.nextDeadline == nil)
+        pod.programExited(1, 1 << 8, at: Self.begin)
+        let again = try #require(pod.nextDeadline)
+        #expect(pod.dueActions(at: again) == [.start(1)])
+        pod.programStarted(1, at: again)
+        pod.programExited(1, 0, at: again)
+        #expect(pod.dueActions(at: again) == [.start(2)])
+        pod.programStarted(2, at: again)
+        #expect(pod.dueActions(at: again) == [.start(0)])
+        pod.programStarted(0, at: again)
+        pod.programExited(0, 3 << 8, at: again)
+        #expect(pod.dueActions(at: again) == [Self.signal15] && pod.outcome == nil)
+        pod.programExited(2, 15, at: again)
+        #expect(pod.dueActions(at: again) == [] && pod.outcome == 3 << 8)
 
         // A program that can't start any more is over, with the reason's exit code.
         var failed = try set(.never)
-        _ = failed.orders(at: Self.begin)
-        failed.started(1, at: Self.begin)
-        failed.ended(1, 4 << 8, at: Self.begin)
-        #expect(failed.orders(at: Self.begin) == [] && failed.outcome == 4 << 8)
+        _ = failed.dueActions(at: Self.begin)
+        failed.programStarted(1, at: Self.begin)
+        failed.programExited(1, 4 << 8, at: Self.begin)
+        #expect(failed.dueActions(at: Self.begin) == [] && failed.outcome == 4 << 8)
     }
 
     @Test("a workload ends when all, any or a named one of its programs exit, with the deciding exit status")
     func ends() {
         var all = Self.running("all")
-        all.ended(0, 3 << 8, at: Self.begin)
-        #expect(all.orders(at: Self.begin) == [] && all.outcome == nil)
-        all.ended(1, 0, at: Self.begin)
-        #expect(all.orders(at: Self.begin) == [] && all.outcome == 3 << 8)
+        all.programExited(0, 3 << 8, at: Self.begin)
+        #expect(all.dueActions(at: Self.begin) == [] && all.outcome == nil)
+        all.programExited(1, 0, at: Self.begin)
+        #expect(all.dueActions(at: Self.begin) == [] && all.outcome == 3 << 8)
 
         var any = Self.running("any")
-        any.ended(1, 2 << 8, at: Self.begin)
-        #expect(any.orders(at: Self.begin) == [Self.signal15] && any.outcome == nil)
-        any.ended(0, 15, at: Self.begin)
-        #expect(any.orders(at: Self.begin) == [] && any.outcome == 2 << 8)
+        any.programExited(1, 2 << 8, at: Self.begin)
+        #expect(any.dueActions(at: Self.begin) == [Self.signal15] && any.outcome == nil)
+        any.programExited(0, 15, at: Self.begin)
+        #expect(any.dueActions(at: Self.begin) == [] && any.outcome == 2 << 8)
 
         var named = Self.running("b", a: .always)
-        named.ended(0, 0, at: Self.begin)
-        #expect(named.orders(at: Self.begin + .milliseconds(100)) == [.start(0)])
-        named.started(0, at: Self.begin)
-        named.ended(1, 9, at: Self.begin)
-        #expect(named.orders(at: Self.begin) == [Self.signal15])
+        named.programExited(0, 0, at: Self.begin)
+        #expect(named.dueActions(at: Self.begin + .milliseconds(100)) == [.start(0)])
+        named.programStarted(0, at: Self.begin)
+        named.programExited(1, 9, at: Self.begin)
+        #expect(named.dueActions(at: Self.begin) == [Self.signal15])
         // A program that ignores the signal is left behind.
-        #expect(named.next == Self.begin + Limits.programsEndingDuration)
-        #expect(named.orders(at: Self.begin + Limits.programsEndingDuration) == [] && named.outcome == 9)
+        #expect(named.nextDeadline == Self.begin + Limits.programsEndingDuration)
+        #expect(named.dueActions(at: Self.begin + Limits.programsEndingDuration) == [] && named.outcome == 9)
     }
 
     @Test("no program restarts once the workload is asked to stop")
     func asked() {
         var set = Self.running("all", a: .always, b: .always)
-        set.ended(1, 1 << 8, at: Self.begin)
-        set.end()
-        #expect(set.next == nil && set.orders(at: Self.begin) == [] && set.outcome == nil)
-        set.ended(0, 15, at: Self.begin)
-        #expect(set.orders(at: Self.begin) == [] && set.outcome == 15)
+        set.programExited(1, 1 << 8, at: Self.begin)
+        set.beginStopping()
+        #expect(set.nextDeadline == nil && set.dueActions(at: Self.begin) == [] && set.outcome == nil)
+        set.programExited(0, 15, at: Self.begin)
+        #expect(set.dueActions(at: Self.begin) == [] && set.outcome == 15)
     }
 }

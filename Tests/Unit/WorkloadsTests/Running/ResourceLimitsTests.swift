@@ -29,7 +29,7 @@ import Testing
         #expect((all.processors, all.processes) == (500, 100))
         #expect(try limits("cpu=250m").processors == 250)
         #expect(try limits("processors=0", "processes=-1") == ResourceLimits())
-        #expect(all.names == ["memory", "processors", "processes"])
+        #expect(all.limitedResourceNames == ["memory", "processors", "processes"])
         #expect(try ResourceLimits(all.item) == all)
         guard case .list(let items) = all.value else { throw CBORError.unexpected(field: "limits") }
         var again = ResourceLimits()
@@ -71,8 +71,8 @@ import Testing
 
     @Test("an exceeded limit is printed in a unit that represents it exactly")
     func words() throws {
-        #expect(try limits("memory=64m").exceededMemory == "exceeded its limit of 64 MiB of memory")
-        #expect(ResourceLimits.size(1536 << 20) == "1536 MiB")
-        #expect(ResourceLimits.size(6_291_457) == "6291457 bytes")
+        #expect(try limits("memory=64m").memoryLimitMessage == "exceeded its limit of 64 MiB of memory")
+        #expect(ResourceLimits.formattedSize(1536 << 20) == "1536 MiB")
+        #expect(ResourceLimits.formattedSize(6_291_457) == "6291457 bytes")
     }
 }

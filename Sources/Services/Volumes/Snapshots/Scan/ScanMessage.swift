@@ -70,11 +70,11 @@ enum ScanMessage: Equatable {
         case 3: self = try .read(node: fields.unsigned(0), blocks: numbers(1))
         case 4:
             self = .state(
-                try fields.choice(0), isWatching: fields.isTrue(1), obstacle: try? failure(2),
+                try fields.enumCase(0), isWatching: fields.isTrue(1), obstacle: try? failure(2),
                 overrun: try? failure(3))
         case 5: self = .blocks(try fields.byteStrings(0))
         case 6: self = .failure(try failure(0))
-        default: throw fields.refusal()
+        default: throw fields.invalidFieldError()
         }
     }
 }

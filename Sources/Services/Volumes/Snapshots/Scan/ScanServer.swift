@@ -71,8 +71,8 @@ struct ScanServer {
 
     /// Collects file events until the next session arrives. Returns false if the worker should exit.
     private func awaitSession(_ watch: DirectoryWatch?, _ inode: UInt64?) -> Bool {
-        let end = MonotonicTime.awakeMilliseconds() + ScanServer.idleMilliseconds
-        while MonotonicTime.awakeMilliseconds() < end, socketInode == inode {
+        let end = MonotonicTime.millisecondsExcludingSuspend() + ScanServer.idleMilliseconds
+        while MonotonicTime.millisecondsExcludingSuspend() < end, socketInode == inode {
             var sources = [STDIN_FILENO, STDOUT_FILENO, watch?.descriptor ?? -1].map(Poll.Source.input)
             Poll.wait(for: &sources, milliseconds: 1_000)
             if sources[1].isReady { return false }

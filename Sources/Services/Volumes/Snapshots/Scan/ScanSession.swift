@@ -82,7 +82,7 @@ final class ScanSession {
 
     /// Runs a scan pass in the worker.
     ///
-    /// - Parameter deadline: the end of the pause, from `MonotonicTime.awakeMilliseconds`, or nil if the programs aren't paused.
+    /// - Parameter deadline: the end of the pause, from `MonotonicTime.millisecondsExcludingSuspend`, or nil if the programs aren't paused.
     func pass(_ writers: VolumeWriters, until deadline: Int? = nil) throws -> ScanMessage.Outcome {
         isSaved = false
         // If no program is running, as in a move's last pass, there is time for a full scan instead of trusting the watches.

@@ -25,7 +25,7 @@ final class SnapshotScan {
         var mapped: Set<UInt64> = []
         /// The inode numbers of the files that programs have open for writing, or nil if they are unknown.
         var open: Set<UInt64>?
-        /// The end of the pause, from `MonotonicTime.awakeMilliseconds`, or nil if the programs aren't paused.
+        /// The end of the pause, from `MonotonicTime.millisecondsExcludingSuspend`, or nil if the programs aren't paused.
         var deadline: Int?
         /// Whether to visit every name, regardless of what the watches report.
         var isThorough = false
@@ -61,7 +61,7 @@ final class SnapshotScan {
     /// The roots' real paths, by their names.
     private(set) var places: [String: String] = [:]
     private var mounts: [MountTable.Entry] = []
-    /// The time until which incremental passes suffice, from `MonotonicTime.awakeMilliseconds`. Nil if the watches may have
+    /// The time until which incremental passes suffice, from `MonotonicTime.millisecondsExcludingSuspend`. Nil if the watches may have
     /// missed a change.
     private var trustedUntil: Int?
     private var formerlyOpen: Set<UInt64> = []
@@ -159,7 +159,7 @@ final class SnapshotScan {
         guard let trustedUntil, pass.open != nil, !pass.isThorough, former == (places, mounts) else {
             return false
         }
-        return pass.deadline != nil || MonotonicTime.awakeMilliseconds() < trustedUntil
+        return pass.deadline != nil || MonotonicTime.millisecondsExcludingSuspend() < trustedUntil
     }
 
     private func visitAll() throws {
@@ -174,7 +174,7 @@ final class SnapshotScan {
         try tree.collect(step)
         if tree.watch == nil { tree.suspects = [] }
         if tree.watch != nil, pass.open != nil {
-            trustedUntil = MonotonicTime.awakeMilliseconds() + settings.trustMilliseconds
+            trustedUntil = MonotonicTime.millisecondsExcludingSuspend() + settings.trustMilliseconds
         }
     }
 
@@ -197,7 +197,7 @@ final class SnapshotScan {
 
     /// Throws `Late` if the deadline has passed, and periodically drains the watch events. Called between units of work.
     func step() throws {
-        let now = MonotonicTime.awakeMilliseconds()
+        let now = MonotonicTime.millisecondsExcludingSuspend()
         if let deadline = pass.deadline, now >= deadline { throw Late() }
         guard now >= drainAt else { return }
         drainAt = now + 20
@@ -347,7 +347,7 @@ final class SnapshotScan {
         try tree.describe(id, as: node)
         // Record the node's name before copying, during which the pass may run out of time.
         try note(name, in: parent, is: id)
-        let begin = MonotonicTime.awakeMilliseconds()
+        let begin = MonotonicTime.millisecondsExcludingSuspend()
         if node.isFile, settings.keepsContent,
             pass.deadline == nil || !clonable.contains(id) || !content.clone(file, size: node.size, for: id)
         {
@@ -358,7 +358,9 @@ final class SnapshotScan {
         } else {
             fresh.insert(id)
             guard pass.deadline == nil else { return }
-            forecast.note(id, named: name, on: status.st_dev, took: MonotonicTime.awakeMilliseconds() - begin)
+            forecast.note(
+                id, named: name, on: status.st_dev, took: MonotonicTime.millisecondsExcludingSuspend() - begin
+            )
         }
     }
 }

@@ -46,7 +46,8 @@ struct SnapshotSender {
         case .more: try link.send(try index.whole().encoded())
         default: throw HostMessage.unexpected
         }
-        var progress = TransferProgress("sent to \(link.otherHost)", at: MonotonicTime.awakeMilliseconds())
+        var progress = TransferProgress(
+            "sent to \(link.otherHost)", at: MonotonicTime.millisecondsExcludingSuspend())
         while true {
             switch try link.answer() {
             case .pages(let hashes): for hash in hashes { try link.send(try index.bytes(of: hash)) }
@@ -55,7 +56,9 @@ struct SnapshotSender {
                 for numbers in files {
                     try read(blocks: numbers) { block in
                         try link.send(block)
-                        if let line = progress.add(block.count, at: MonotonicTime.awakeMilliseconds()) {
+                        if let line = progress.add(
+                            block.count, at: MonotonicTime.millisecondsExcludingSuspend())
+                        {
                             Notices.send(line)
                         }
                     }

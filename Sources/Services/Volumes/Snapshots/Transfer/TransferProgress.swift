@@ -14,7 +14,7 @@ package struct TransferProgress {
     /// The expected total in bytes, or nil if the receiver doesn't report it, as in release 0.2.0.
     var expected: Int?
 
-    /// - Parameter now: the current time, from `MonotonicTime.awakeMilliseconds`.
+    /// - Parameter now: the current time, from `MonotonicTime.millisecondsExcludingSuspend`.
     init(_ action: String, at now: Int) {
         self.action = action
         begin = now

@@ -46,7 +46,7 @@ extension Keyspace {
         for index in 0..<items.count {
             let item = items[index]
             let isLive = item.value.expiry == Item.never || item.value.expiry >= ends
-            if isLive, pattern.isEverything || pattern.matches(item.key) { found.append(item.key) }
+            if isLive, pattern.matchesEverything || pattern.matches(item.key) { found.append(item.key) }
         }
         reply.array(found.count)
         for key in found { reply.bulk(key) }

@@ -31,7 +31,7 @@ extension Keyspace {
                 options.count = Int(min(count, 1 << 40))
             } else if arguments[position].isWord("match") {
                 let pattern = GlobPattern(arguments[position + 1])
-                options.pattern = pattern.isEverything ? nil : pattern
+                options.pattern = pattern.matchesEverything ? nil : pattern
             } else if ofKeys, arguments[position].isWord("type") {
                 options.kind = arguments[position + 1].lowercased
             } else {

@@ -1,7 +1,7 @@
 import Glibc
 
 /// CPU architectures, by the names that container images use for them.
-package enum ImageProcessor {
+package enum ImageArchitecture {
     package static let own: String = {
         var name = utsname()
         uname(&name)
@@ -14,7 +14,7 @@ package enum ImageProcessor {
     }()
 
     /// Returns whether programs of this architecture can run here, natively or through an emulator that is registered with the kernel.
-    package static func runs(_ architecture: String) -> Bool {
+    package static func canRun(_ architecture: String) -> Bool {
         let machines = ["amd64": "x86_64", "arm64": "aarch64", "386": "i386"]
         return architecture.isEmpty || architecture == own || own == "amd64" && architecture == "386"
             || access("/proc/sys/fs/binfmt_misc/qemu-\(machines[architecture] ?? architecture)", F_OK) == 0

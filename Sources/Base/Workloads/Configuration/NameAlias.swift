@@ -3,7 +3,7 @@
 import Identity
 import Primitives
 
-package struct KnownName: Hashable, Sendable {
+package struct NameAlias: Hashable, Sendable {
     package enum Target: Hashable, Sendable {
         case workload(WorkloadName)
         /// A literal address, which `egress` has to allow.
@@ -34,7 +34,7 @@ package struct KnownName: Hashable, Sendable {
 
 extension ConfigurationGrammar {
     /// Parses an alias: `database=db`, `database=shop/db`, `printer=192.0.2.7` or `mail=mail.example.com`.
-    package static func knownName(_ text: String, namespace: String) throws(ConfigurationError) -> KnownName {
+    package static func nameAlias(_ text: String, namespace: String) throws(ConfigurationError) -> NameAlias {
         guard let end = text.firstIndex(of: "=") else {
             throw ConfigurationError("the alias \"\(text)\" has no target", fix: "write {database: db}")
         }
@@ -54,20 +54,20 @@ extension ConfigurationGrammar {
             )
         }
         let target = String(text[text.index(after: end)...])
-        if NetworkLiteral.isAddress(target) { return KnownName(name, .address(target)) }
+        if NetworkLiteral.isAddress(target) { return NameAlias(name, .address(target)) }
         if labels[0].hasPrefix("_"), let colon = target.lastIndex(of: ":") {
             let host = target[..<colon].lowercased()
             guard NetworkLiteral.isHostName(host) else {
                 throw ConfigurationError(
                     "\"\(host)\" is not a valid hostname", fix: "write {_http._tcp.web: web:80}")
             }
-            return KnownName(
+            return NameAlias(
                 name, .service(host, port: try port(String(target[target.index(after: colon)...]))))
         }
         if target.contains("."), NetworkLiteral.isHostName(target.lowercased()),
             !target.lowercased().hasSuffix(".mesh")
         {
-            return KnownName(name, .host(target.lowercased()))
+            return NameAlias(name, .host(target.lowercased()))
         }
         let parts = target.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
         guard parts.count <= 2 else {
@@ -75,7 +75,7 @@ extension ConfigurationGrammar {
                 "\"\(target)\" is neither a workload nor an address",
                 fix: "write NAME, NAMESPACE/NAME, 192.0.2.7 or a fully qualified hostname")
         }
-        return KnownName(
+        return NameAlias(
             name,
             .workload(
                 try workload(namespace: parts.count == 2 ? parts[0] : namespace, name: parts[parts.count - 1])

@@ -3,7 +3,7 @@
 import Identity
 import Primitives
 
-package struct Need: Hashable, Sendable {
+package struct StartDependency: Hashable, Sendable {
     package enum Condition: String, Sendable, CaseIterable {
         /// The needed workload is running, and didn't exit immediately.
         case started
@@ -25,7 +25,7 @@ package struct Need: Hashable, Sendable {
     var spelling: String { "\(workload):\(condition.rawValue)" }
 
     /// A phrase for messages about waiting, such as `for db to be healthy`.
-    package var wording: String {
+    package var waitingPhrase: String {
         switch condition {
         case .started: "for \(workload) to be started"
         case .healthy: "for \(workload) to be healthy"
@@ -34,7 +34,7 @@ package struct Need: Hashable, Sendable {
     }
 
     /// Returns a dependency cycle, in which each workload waits for the next and the last for the first, or nil if there is none.
-    package static func circle(among needs: [WorkloadName: [Need]]) -> [WorkloadName]? {
+    package static func dependencyCycle(among needs: [WorkloadName: [StartDependency]]) -> [WorkloadName]? {
         var settled: Set<WorkloadName> = []
         for start in needs.keys.sorted() where !settled.contains(start) {
             // The depth-first search's path from `start`, with each workload's unvisited dependencies.
@@ -51,14 +51,18 @@ package struct Need: Hashable, Sendable {
         return nil
     }
 
-    private static func targets(of name: WorkloadName, in needs: [WorkloadName: [Need]]) -> [WorkloadName] {
+    private static func targets(of name: WorkloadName, in needs: [WorkloadName: [StartDependency]])
+        -> [WorkloadName]
+    {
         (needs[name] ?? []).map(\.workload).sorted(by: >)
     }
 }
 
 extension ConfigurationGrammar {
     /// Parses `db`, `db:healthy` or `shop/db:completed`. Docker's conditions, such as `service_healthy`, are accepted too.
-    package static func need(_ text: String, namespace: String) throws(ConfigurationError) -> Need {
+    package static func startDependency(_ text: String, namespace: String) throws(ConfigurationError)
+        -> StartDependency
+    {
         let colon = text.lastIndex(of: ":")
         let name = String(text[..<(colon ?? text.endIndex)])
         let parts = name.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
@@ -68,9 +72,9 @@ extension ConfigurationGrammar {
         }
         let workload = try workload(
             namespace: parts.count == 2 ? parts[0] : namespace, name: parts[parts.count - 1])
-        guard let colon else { return Need(workload: workload, condition: .started) }
+        guard let colon else { return StartDependency(workload: workload, condition: .started) }
         let word = text[text.index(after: colon)...].lowercased()
-        let conditions: [String: Need.Condition] = [
+        let conditions: [String: StartDependency.Condition] = [
             "started": .started, "healthy": .healthy, "completed": .completed, "service_started": .started,
             "service_healthy": .healthy, "service_completed_successfully": .completed,
         ]
@@ -79,11 +83,12 @@ extension ConfigurationGrammar {
                 "unknown dependency condition \"\(word)\"",
                 fix: "write \(parts[parts.count - 1]):started, :healthy or :completed")
         }
-        return Need(workload: workload, condition: condition)
+        return StartDependency(workload: workload, condition: condition)
     }
 
     /// Parses a restart policy. Docker's spellings are accepted too.
-    package static func restart(_ text: String) throws(ConfigurationError) -> WorkloadSpec.Restart {
+    package static func restartPolicy(_ text: String) throws(ConfigurationError) -> WorkloadSpec.RestartPolicy
+    {
         switch text.lowercased() {
         case "always", "unless-stopped", "yes", "true": return .always
         case "on-failure": return .onFailure
@@ -98,13 +103,13 @@ extension ConfigurationGrammar {
     }
 }
 
-extension Need {
+extension StartDependency {
     package var item: CBOR {
         .array([.text(workload.namespace), .text(workload.name), .text(condition.rawValue)])
     }
 
     package init(_ item: CBOR) throws(CBORError) {
         let fields = try CBORFields(array: item, of: "needs", count: 3)
-        try self.init(workload: fields.workload(0), condition: fields.choice(2))
+        try self.init(workload: fields.workload(0), condition: fields.enumCase(2))
     }
 }

@@ -9,7 +9,7 @@
 
 import Primitives
 
-package struct ProgramOrder: Hashable, Sendable {
+package struct ProgramExecRequest: Hashable, Sendable {
     /// The program and its arguments, as the raw bytes that are passed to exec.
     package var words: [[UInt8]]
     /// Environment variables, each as `NAME=value`, which override the workload's.
@@ -36,8 +36,8 @@ package struct ProgramOrder: Hashable, Sendable {
     package init(words: [[UInt8]]) { self.words = words }
 }
 
-package enum ProgramRequest: Hashable, Sendable {
-    /// Starts a program. Four descriptors are attached: the file with the `ProgramOrder`, and standard input, output and error.
+package enum ProgramControlMessage: Hashable, Sendable {
+    /// Starts a program. Four descriptors are attached: the file with the `ProgramExecRequest`, and standard input, output and error.
     case begin
     /// Sends a signal to the program, or with `toGroup` to its whole process group, as a terminal does.
     case signal(Int32, toGroup: Bool)
@@ -62,7 +62,7 @@ extension MeshPaths {
 
 // MARK: - Encoding
 
-extension ProgramOrder {
+extension ProgramExecRequest {
     private enum Key {
         static let words: UInt64 = 2
         static let environment: UInt64 = 3
@@ -94,12 +94,12 @@ extension ProgramOrder {
         return fields.encoded()
     }
 
-    package init(canonical bytes: [UInt8]) throws(VersionedFields.Refusal) {
+    package init(canonical bytes: [UInt8]) throws(VersionedFields.DecodingFailure) {
         try self.init(canonical: bytes, needsWords: true)
     }
 
     /// - Parameter needsWords: whether a command is required. False for `mesh run`, which falls back to the service's own command.
-    package init(canonical bytes: [UInt8], needsWords: Bool) throws(VersionedFields.Refusal) {
+    package init(canonical bytes: [UInt8], needsWords: Bool) throws(VersionedFields.DecodingFailure) {
         let fields = try VersionedFields(
             canonical: bytes, of: "order", keys: Key.words...Key.program,
             later: [Key.run, Key.stopSignal, Key.user, Key.isDetached, Key.transfer]
@@ -129,7 +129,7 @@ extension ProgramOrder {
     }
 }
 
-extension ProgramRequest {
+extension ProgramControlMessage {
     package func encoded() -> [UInt8] {
         switch self {
         case .begin: CBOR.array([.unsigned(1)]).encoded()
@@ -147,7 +147,7 @@ extension ProgramRequest {
         case (2, 2):
             self = try .signal(Int32(fields.unsigned(0, "signal", in: 1...64)), toGroup: fields.bool(1))
         case (3, 1): self = .follow(try fields.text(0, "program"))
-        default: throw fields.refusal()
+        default: throw fields.invalidFieldError()
         }
     }
 }
@@ -170,7 +170,7 @@ extension ProgramReport {
         case (1, 3):
             self = try .notStarted(what: fields.text(0), fix: fields.text(1), exitCode: fields.bitPattern(2))
         case (2, 1): self = .ended(waitStatus: try fields.bitPattern(0))
-        default: throw fields.refusal()
+        default: throw fields.invalidFieldError()
         }
     }
 }

@@ -2,9 +2,9 @@
 
 import Primitives
 
-package struct InstanceRange: Hashable, Sendable {
+package struct AutoscalingRange: Hashable, Sendable {
     /// The target for each instance's average usage.
-    package enum Amount: Hashable, Sendable {
+    package enum UsageTarget: Hashable, Sendable {
         /// A percentage of the resources that the instance reserves.
         case share(UInt64)
         /// An absolute amount per instance, in thousandths of a processor or in bytes.
@@ -13,8 +13,8 @@ package struct InstanceRange: Hashable, Sendable {
 
     package var least: UInt64 = 1
     package var most: UInt64 = 0
-    package var processor: Amount?
-    package var memory: Amount?
+    package var processor: UsageTarget?
+    package var memory: UsageTarget?
     /// How long more instances must be needed before scaling up; nil for never.
     package var upAfter: MonotonicTime.Duration? = .seconds(0)
     /// How long fewer instances must suffice before scaling down; nil for never.
@@ -33,23 +33,23 @@ extension Limits {
 
 // MARK: - Parsing and printing
 
-extension InstanceRange {
+extension AutoscalingRange {
     private static let fix = "write {min: 2, max: 10, cpu: 70%}"
 
     /// Parses one value of the key: `least=2`, `most=10`, `processor=70%`, `memory=512MiB`, `up=1m`, `down=never`.
     package mutating func read(_ name: String, _ text: String) throws(ConfigurationError) {
         switch name.lowercased() {
-        case "least", "min", "minimum": least = try InstanceRange.count(text)
-        case "most", "max", "maximum": most = try InstanceRange.count(text)
+        case "least", "min", "minimum": least = try AutoscalingRange.count(text)
+        case "most", "max", "maximum": most = try AutoscalingRange.count(text)
         case "processor", "processors", "cpu", "cpus":
-            processor = try InstanceRange.amount(text) {
+            processor = try AutoscalingRange.amount(text) {
                 let isMilli = $0.hasSuffix("m")
                 return Double(isMilli ? String($0.dropLast()) : $0).map { isMilli ? $0 : $0 * 1_000 }
             }
-        case "memory": memory = try InstanceRange.amount(text, ConfigurationGrammar.bytes)
-        case "up": upAfter = try InstanceRange.duration(text)
-        case "down": downAfter = try InstanceRange.duration(text)
-        default: throw ConfigurationError("instances has no key \(name)", fix: InstanceRange.fix)
+        case "memory": memory = try AutoscalingRange.amount(text, ConfigurationGrammar.bytes)
+        case "up": upAfter = try AutoscalingRange.duration(text)
+        case "down": downAfter = try AutoscalingRange.duration(text)
+        default: throw ConfigurationError("instances has no key \(name)", fix: AutoscalingRange.fix)
         }
     }
 
@@ -62,7 +62,7 @@ extension InstanceRange {
 
     private static func amount(
         _ text: String, _ number: (String) -> Double?
-    ) throws(ConfigurationError) -> Amount {
+    ) throws(ConfigurationError) -> UsageTarget {
         if text.hasSuffix("%") {
             let digits = text.dropLast().filter { $0 != " " }
             guard let share = UInt64(digits), (1...Limits.rangeShareMaximum).contains(share) else {
@@ -91,7 +91,7 @@ extension InstanceRange {
 
     /// The settings as written in a config file.
     var value: ConfigurationValue {
-        func text(_ amount: Amount, _ unit: String) -> ConfigurationValue {
+        func text(_ amount: UsageTarget, _ unit: String) -> ConfigurationValue {
             switch amount {
             case .share(let share): .text("\(share)%")
             case .each(let number): .text("\(number)\(unit)")
@@ -117,7 +117,7 @@ extension Limits {
 
 extension PlacementSettings {
     /// The error in the range's settings; nil if they are consistent.
-    package var contradiction: ConfigurationError? {
+    package var autoscalingError: ConfigurationError? {
         guard let range else { return nil }
         if range.most < range.least {
             return ConfigurationError(
@@ -150,9 +150,9 @@ extension PlacementSettings {
 
 // MARK: - Encoding
 
-extension InstanceRange {
+extension AutoscalingRange {
     package var item: CBOR {
-        func amount(_ amount: Amount?) -> CBOR {
+        func amount(_ amount: UsageTarget?) -> CBOR {
             switch amount {
             case nil: .null
             case .share(let share)?: .array([.bool(true), .unsigned(share)])
@@ -170,7 +170,7 @@ extension InstanceRange {
 
     package init(_ item: CBOR) throws(CBORError) {
         let fields = try CBORFields(array: item, of: "range of instances", atLeast: 6)
-        func amount(_ item: CBOR) throws(CBORError) -> Amount {
+        func amount(_ item: CBOR) throws(CBORError) -> UsageTarget {
             let parts = try CBORFields(array: item, of: "use of instances")
             let number = try parts.unsigned(1, in: 1...1 << 60)
             return try parts.bool(0) ? .share(number) : .each(number)
@@ -181,8 +181,8 @@ extension InstanceRange {
         }
         least = try fields.unsigned(0, in: 1...Limits.instancesMaximum)
         most = try fields.unsigned(1, in: least...Limits.instancesMaximum)
-        processor = try fields.unlessNull(2, as: amount)
-        memory = try fields.unlessNull(3, as: amount)
+        processor = try fields.optionalValue(2, as: amount)
+        memory = try fields.optionalValue(3, as: amount)
         upAfter = try delay(4)
         downAfter = try delay(5)
     }

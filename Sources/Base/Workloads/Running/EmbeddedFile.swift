@@ -3,7 +3,7 @@
 
 import Primitives
 
-package struct CarriedFile: Hashable, Sendable {
+package struct EmbeddedFile: Hashable, Sendable {
     /// The volume's name in its workload's namespace, followed by a path if the volume is a directory.
     package var name: String
     package var mode: UInt32

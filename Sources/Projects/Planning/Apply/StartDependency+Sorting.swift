@@ -1,7 +1,7 @@
 import Identity
 import Workloads
 
-extension Need {
+extension StartDependency {
     /// Sorts each item after its dependencies, and otherwise preserves the order. A host therefore never learns of a workload's
     /// change before the changes to its dependencies.
     package static func sorted<Item>(_ items: [Item], by spec: (Item) -> WorkloadSpec) -> [Item] {
@@ -9,7 +9,7 @@ extension Need {
         var sorted: [Item] = []
         for first in items {
             // The depth-first search stack, starting at `first`, with each item's unvisited dependencies.
-            var way: [(item: Item, rest: [Need])] = []
+            var way: [(item: Item, rest: [StartDependency])] = []
             var next: WorkloadName? = spec(first).workload
             repeat {
                 if let name = next, let item = left.removeValue(forKey: name) {

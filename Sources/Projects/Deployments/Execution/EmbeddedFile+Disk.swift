@@ -9,7 +9,7 @@ import Primitives
 import SystemIO
 import Workloads
 
-extension CarriedFile {
+extension EmbeddedFile {
     /// Reads a file that a service mounts. Returns nil if the file belongs to mesh itself, or if a symbolic link points outside
     /// `confinement`.
     init?(at path: String, confinement: String?, _ paths: MeshPaths) {
@@ -22,22 +22,22 @@ extension CarriedFile {
     }
 
     /// Returns the files of the volume `NAMESPACE/NAME`, or an empty array unless all of them can be embedded in a deployment order.
-    static func all(ofVolume title: String, _ paths: MeshPaths) -> [CarriedFile] {
+    static func all(ofVolume title: String, _ paths: MeshPaths) -> [EmbeddedFile] {
         var room: Int = Limits.carriedBytesMaximum
         let name = String(title.drop { $0 != "/" }.dropFirst())
         return all(at: "\(paths.volumesDirectory)/\(title)", as: name, &room) ?? []
     }
 
-    private static func all(at path: String, as name: String, _ room: inout Int) -> [CarriedFile]? {
+    private static func all(at path: String, as name: String, _ room: inout Int) -> [EmbeddedFile]? {
         guard FileStatus(path)?.isDirectory == true else {
-            guard let file = CarriedFile(at: path, as: name, if: { _ in true }), file.content.count <= room
+            guard let file = EmbeddedFile(at: path, as: name, if: { _ in true }), file.content.count <= room
             else {
                 return nil
             }
             room -= file.content.count
             return [file]
         }
-        var found: [CarriedFile] = []
+        var found: [EmbeddedFile] = []
         for entry in FileBytes.names(in: path) {
             guard let files = all(at: "\(path)/\(entry)", as: "\(name)/\(entry)", &room) else { return nil }
             found += files

@@ -10,7 +10,7 @@
 
 import Primitives
 
-package struct UserNames: Equatable, Sendable {
+package struct UserWorkloadRules: Equatable, Sendable {
     private struct Line: Equatable, Sendable {
         /// A user name, a numeric user id, or `*` for all users.
         var user: String
@@ -24,7 +24,7 @@ package struct UserNames: Equatable, Sendable {
     package init(accounts: [UInt32: String] = [:]) { self.accounts = accounts }
 
     /// - Parameter text: the contents of /etc/mesh/users.
-    package init(parsing text: String, accounts: [UInt32: String]) throws(UserNamesError) {
+    package init(parsing text: String, accounts: [UInt32: String]) throws(UserWorkloadRulesError) {
         self.accounts = accounts
         // Accepts any line ending, a byte order mark, and commas or a colon between the words.
         let content = text.hasPrefix("\u{FEFF}") ? text.dropFirst() : text[...]
@@ -35,14 +35,14 @@ package struct UserNames: Equatable, Sendable {
             guard var user = words.first else { continue }
             if user.hasSuffix(":") { user.removeLast() }
             guard words.count > 1, !user.isEmpty else {
-                throw UserNamesError(line: index + 1, text: String(line))
+                throw UserWorkloadRulesError(line: index + 1, text: String(line))
             }
             var patterns: [IdentityPattern] = []
             for word in words.dropFirst() {
                 guard
                     let pattern = try? IdentityPattern(
                         parsing: word.lowercased(), namespace: "default", trustDomain: nil)
-                else { throw UserNamesError(line: index + 1, text: word) }
+                else { throw UserWorkloadRulesError(line: index + 1, text: word) }
                 patterns.append(pattern)
             }
             lines.append(Line(user: user, patterns: patterns))
@@ -60,26 +60,26 @@ package struct UserNames: Equatable, Sendable {
     }
 
     /// Returns the message that explains why a user may not run as a workload, and how to fix that.
-    package func refusal(of workload: WorkloadName, userID: UInt32) -> String {
+    package func refusalMessage(of workload: WorkloadName, userID: UInt32) -> String {
         let name = accounts[userID]
         let own = name.map {
-            WorkloadName.isLabel($0) && $0 != "default" ? "name it \($0)/\(workload.name), or " : ""
+            WorkloadName.isDNSLabel($0) && $0 != "default" ? "name it \($0)/\(workload.name), or " : ""
         }
         return
             "user \(name ?? "\(userID)") may not run as \(workload) on this host: \(own ?? "")have root add"
-            + " the line `\(name ?? "\(userID)") \(workload)` to \(UserNames.path)"
+            + " the line `\(name ?? "\(userID)") \(workload)` to \(UserWorkloadRules.path)"
     }
 
     package static let path = "/etc/mesh/users"
 }
 
-package struct UserNamesError: Error, Equatable, CustomStringConvertible {
+package struct UserWorkloadRulesError: Error, Equatable, CustomStringConvertible {
     /// The number of the invalid line, starting from 1.
     package let line: Int
     package let text: String
 
     package var description: String {
-        "\(UserNames.path):\(line): invalid line \"\(text.prefix(80))\": expected USER WORKLOADS…, such as"
+        "\(UserWorkloadRules.path):\(line): invalid line \"\(text.prefix(80))\": expected USER WORKLOADS…, such as"
             + " `ann shop/web tools/*`; the whole file is ignored until this line is fixed"
     }
 }

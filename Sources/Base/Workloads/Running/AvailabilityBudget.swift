@@ -2,7 +2,7 @@
 
 import Primitives
 
-package struct InstanceBudget: Hashable, Sendable {
+package struct AvailabilityBudget: Hashable, Sendable {
     package enum Amount: Hashable, Sendable {
         case number(UInt64)
         /// A percentage of the desired instances, rounded up.
@@ -18,7 +18,7 @@ package struct InstanceBudget: Hashable, Sendable {
     package init(_ amount: Amount) { self.amount = amount }
 
     /// Returns how many of `count` instances may be unavailable at once.
-    package func spared(of count: UInt64) -> UInt64 {
+    package func maximumUnavailable(of count: UInt64) -> UInt64 {
         let number: UInt64 =
             switch amount {
             case .number(let number): min(number, count)
@@ -30,7 +30,7 @@ package struct InstanceBudget: Hashable, Sendable {
 
 // MARK: - Parsing and printing
 
-extension InstanceBudget {
+extension AvailabilityBudget {
     private static let fix = "write 2, 50% or {missing: 1}"
 
     /// Parses an amount such as `2` or `50%`.
@@ -44,14 +44,14 @@ extension InstanceBudget {
 
     /// Parses one value of the key: `2` alone, or `least=2`, `missing=1`, `group=NAME`.
     package static func read(
-        _ text: String, into budget: inout InstanceBudget?
+        _ text: String, into budget: inout AvailabilityBudget?
     ) throws(ConfigurationError) {
         let parts = text.split(separator: "=", maxSplits: 1).map(String.init)
         if parts.count == 1, text.lowercased() == "none" {
             budget = nil
             return
         }
-        var own = budget ?? InstanceBudget(.number(0))
+        var own = budget ?? AvailabilityBudget(.number(0))
         switch (parts.count, parts[0].lowercased()) {
         case (1, _):
             own.amount = try amount(parts[0])
@@ -92,12 +92,12 @@ extension InstanceBudget {
 
 // MARK: - Encoding
 
-extension InstanceBudget {
+extension AvailabilityBudget {
     package var item: CBOR { .array([.text(spelling), .bool(isMissing), .text(group)]) }
 
     package init(_ item: CBOR) throws(CBORError) {
         let fields = try CBORFields(array: item, of: "available")
-        amount = try fields.text(0) { try InstanceBudget.amount($0) }
+        amount = try fields.text(0) { try AvailabilityBudget.amount($0) }
         isMissing = try fields.bool(1)
         group = try fields.text(2)
     }

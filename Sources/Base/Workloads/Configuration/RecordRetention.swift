@@ -9,7 +9,7 @@
 import Identity
 import Primitives
 
-package struct RecordBound: Hashable, Sendable, CustomStringConvertible {
+package struct RecordRetention: Hashable, Sendable, CustomStringConvertible {
     /// The size limit for a workload's records, including those of its exited instances.
     package var bytes: UInt64
     package var days: UInt64
@@ -21,7 +21,7 @@ package struct RecordBound: Hashable, Sendable, CustomStringConvertible {
 
     /// The limits as written in a configuration.
     package var description: String {
-        OutputRetention(bytes: bytes).description + (days == RecordBound().days ? "" : ",days=\(days)")
+        OutputRetention(bytes: bytes).description + (days == RecordRetention().days ? "" : ",days=\(days)")
     }
 
     /// The size limit for one file, chosen so that a running instance's files take half of `bytes`.
@@ -30,7 +30,7 @@ package struct RecordBound: Hashable, Sendable, CustomStringConvertible {
 
 extension ConfigurationGrammar {
     /// Parses `128MiB` or `128MiB,days=90`.
-    package static func recordBound(_ text: String) throws(ConfigurationError) -> RecordBound {
+    package static func recordRetention(_ text: String) throws(ConfigurationError) -> RecordRetention {
         let parts = text.lowercased().split(separator: ",", omittingEmptySubsequences: false).map(String.init)
         let least = Limits.recordBoundMinimum
         let most = Limits.recordBoundMaximum
@@ -39,7 +39,7 @@ extension ConfigurationGrammar {
                 "\"\(parts[0])\" is not a valid size for records",
                 fix: "write \(least >> 20)MiB to \(most >> 40)TiB")
         }
-        var bound = RecordBound(bytes: UInt64(bytes))
+        var bound = RecordRetention(bytes: UInt64(bytes))
         for option in parts.dropFirst() {
             guard option.hasPrefix("days="), let days = UInt64(option.dropFirst(5)),
                 (1...Limits.recordDaysMaximum).contains(days)
@@ -54,7 +54,7 @@ extension ConfigurationGrammar {
     }
 }
 
-extension RecordBound {
+extension RecordRetention {
     var item: CBOR { .array([.unsigned(bytes), .unsigned(days)]) }
 
     init(_ item: CBOR) throws(CBORError) {
@@ -67,7 +67,7 @@ extension RecordBound {
 /// Selects the records of exited instances that are to be removed.
 package struct RecordSweep {
     /// The records files of one instance.
-    package struct Series: Hashable, Sendable {
+    package struct InstanceRecords: Hashable, Sendable {
         /// The workload, as `namespace/name`.
         package var workload: String
         package var instance: String
@@ -87,23 +87,23 @@ package struct RecordSweep {
     }
 
     /// The retention limits that workloads have configured, by workload name. The host-wide limit doesn't apply to these workloads.
-    package var bounds: [String: RecordBound]
+    package var bounds: [String: RecordRetention]
 
-    package init(bounds: [String: RecordBound] = [:]) { self.bounds = bounds }
+    package init(bounds: [String: RecordRetention] = [:]) { self.bounds = bounds }
 
     /// Returns the series to remove. The newest are retained, within each workload's own limit and the host-wide limit.
     ///
     /// - Parameter now: seconds since 1970.
-    package func over(_ all: [Series], at now: Int64) -> [Series] {
+    package func seriesToRemove(_ all: [InstanceRecords], at now: Int64) -> [InstanceRecords] {
         var (used, counts) = ([String: UInt64](), [String: Int]())
         var host: UInt64 = 0
-        var over: [Series] = []
+        var over: [InstanceRecords] = []
         let ended = all.filter { !$0.isRunning }.sorted {
             ($0.modified, $0.instance) > ($1.modified, $1.instance)
         }
         for series in all.filter(\.isRunning) + ended {
             let own = bounds[series.workload]
-            let bound = own ?? RecordBound()
+            let bound = own ?? RecordRetention()
             let bytes = used[series.workload, default: 0]
             let count = counts[series.workload, default: 0]
             let isKept =
@@ -141,7 +141,7 @@ package struct RecordRemoval: Hashable, Sendable {
     }
 
     /// Returns one summary per workload, sorted by workload name.
-    package static func all(of series: [RecordSweep.Series]) -> [RecordRemoval] {
+    package static func all(of series: [RecordSweep.InstanceRecords]) -> [RecordRemoval] {
         Dictionary(grouping: series, by: \.workload).map { workload, series in
             RecordRemoval(
                 workload: workload, instances: series.count, bytes: series.reduce(0) { $0 + $1.bytes },

@@ -2,7 +2,7 @@
 
 import Primitives
 
-package struct CronLine: Hashable, Sendable {
+package struct CronExpression: Hashable, Sendable {
     /// The matching values of each field, as bit masks with one bit per value.
     fileprivate var minutes: UInt64 = 0
     fileprivate var hours: UInt64 = 0
@@ -13,7 +13,7 @@ package struct CronLine: Hashable, Sendable {
     fileprivate var isEitherDay = false
 
     /// Whether the line matches every hour, and so follows elapsed time instead of the time of day.
-    var isHourly: Bool { hours == CronField.hour.all }
+    var isHourly: Bool { hours == CronField.hour.allValuesMask }
 
     func includes(hour: Int64, minute: Int64) -> Bool {
         hours >> UInt64(hour) & 1 == 1 && minutes >> UInt64(minute) & 1 == 1
@@ -21,7 +21,7 @@ package struct CronLine: Hashable, Sendable {
 
     /// Returns whether the expression matches a date, given as days since 1970-01-01.
     func includes(day: Int64) -> Bool {
-        let date = WallTime.civil(daysSinceEpoch: day)
+        let date = WallTime.civilDate(daysSinceEpoch: day)
         guard months >> UInt64(date.month) & 1 == 1 else { return false }
         // 1 January 1970 was a Thursday.
         let weekday = ((day + 4) % 7 + 7) % 7
@@ -33,7 +33,7 @@ package struct CronLine: Hashable, Sendable {
 
 // MARK: - Parsing
 
-extension CronLine {
+extension CronExpression {
     private static let fix = "write minute, hour, day, month and day of the week: \"0 3 * * mon-fri\""
 
     private static let named = [
@@ -44,14 +44,14 @@ extension CronLine {
     /// Parses a cron expression such as `*/5 * * * *`, or a macro such as `@daily`.
     package init(parsing text: String) throws(ConfigurationError) {
         if text.hasPrefix("@") {
-            guard let line = CronLine.named[text.lowercased()] else {
+            guard let line = CronExpression.named[text.lowercased()] else {
                 throw ConfigurationError(
                     "unsupported schedule \(text)",
                     fix: text.lowercased() == "@reboot"
                         ? "remove schedule and set restart: never, to run once after each boot"
                         : "write @hourly, @daily, @weekly, @monthly, @yearly or @every 10m")
             }
-            self = try CronLine(parsing: line)
+            self = try CronExpression(parsing: line)
             return
         }
         var fields = text.split { $0 == " " || $0 == "\t" }.map(String.init)
@@ -61,13 +61,13 @@ extension CronLine {
             throw ConfigurationError(
                 "the schedule \"\(text)\" has \(fields.count) field\(fields.count == 1 ? "" : "s") "
                     + "instead of five",
-                fix: fields.count == 6 ? "remove the seconds field, or write @every 10s" : CronLine.fix)
+                fix: fields.count == 6 ? "remove the seconds field, or write @every 10s" : CronExpression.fix)
         }
-        minutes = try CronField.minute.bits(fields[0])
-        hours = try CronField.hour.bits(fields[1])
-        days = try CronField.day.bits(fields[2])
-        months = try CronField.month.bits(fields[3])
-        weekdays = try CronField.weekday.bits(fields[4])
+        minutes = try CronField.minute.bitMask(fields[0])
+        hours = try CronField.hour.bitMask(fields[1])
+        days = try CronField.day.bitMask(fields[2])
+        months = try CronField.month.bitMask(fields[3])
+        weekdays = try CronField.weekday.bitMask(fields[4])
         // Fold weekday 7 into 0, because both mean Sunday.
         weekdays = (weekdays | weekdays >> 7) & 0x7F
         isEitherDay = [fields[2], fields[4]].allSatisfy { !$0.hasPrefix("*") && !$0.hasPrefix("?") }
@@ -100,18 +100,18 @@ private struct CronField: Sendable {
         what: "day of the week", range: 0...7,
         names: ["sunday", "monday", "tuesday", "wednesday", "thursday", "friday", "saturday"])
 
-    var all: UInt64 { range.reduce(0) { $0 | 1 << UInt64($1) } }
+    var allValuesMask: UInt64 { range.reduce(0) { $0 | 1 << UInt64($1) } }
 
     /// Parses a field such as `*`, `1-5`, `*/10` or `mon,wed-fri` into a bit mask.
-    func bits(_ text: String) throws(ConfigurationError) -> UInt64 {
+    func bitMask(_ text: String) throws(ConfigurationError) -> UInt64 {
         var bits: UInt64 = 0
         for item in text.split(separator: ",", omittingEmptySubsequences: false) {
             let parts = item.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
-            guard parts.count <= 2 else { throw refusal(String(item)) }
-            var duration = try self.duration(parts[0])
+            guard parts.count <= 2 else { throw invalidValueError(String(item)) }
+            var duration = try self.valueRange(parts[0])
             var step = 1
             if parts.count == 2 {
-                guard let number = Int(parts[1]), number > 0 else { throw refusal(String(item)) }
+                guard let number = Int(parts[1]), number > 0 else { throw invalidValueError(String(item)) }
                 guard number <= range.upperBound else {
                     throw ConfigurationError(
                         "the step in \(item) is too large: the \(what) field has only "
@@ -128,14 +128,14 @@ private struct CronField: Sendable {
         return bits
     }
 
-    private func duration(_ text: String) throws(ConfigurationError) -> ClosedRange<Int> {
+    private func valueRange(_ text: String) throws(ConfigurationError) -> ClosedRange<Int> {
         // For weekdays, `*` stops at 6, so that Sunday (0 and 7) counts only once.
         if text == "*" || text == "?" {
-            return range.lowerBound...min(range.upperBound, all == 0xFF ? 6 : 63)
+            return range.lowerBound...min(range.upperBound, allValuesMask == 0xFF ? 6 : 63)
         }
         let ends = text.split(separator: "-", omittingEmptySubsequences: false).map(String.init)
         guard ends.count <= 2, let first = value(ends[0]), var last = value(ends[ends.count - 1]) else {
-            throw refusal(text)
+            throw invalidValueError(text)
         }
         // Treat Sunday at the end of a range as 7, as in `sat-sun`.
         if range.upperBound == 7, last == 0, first > 0 { last = 7 }
@@ -153,7 +153,7 @@ private struct CronField: Sendable {
         return names.firstIndex { $0.hasPrefix(text.lowercased()) }.map { $0 + range.lowerBound }
     }
 
-    private func refusal(_ text: String) -> ConfigurationError {
+    private func invalidValueError(_ text: String) -> ConfigurationError {
         ConfigurationError(
             "\"\(text)\" is not a valid \(what)",
             fix: "write * or \(range.lowerBound) to \(range.upperBound)"

@@ -6,7 +6,7 @@
 import CLinuxShims
 import Glibc
 
-package struct DirectoryNotice {
+package struct DirectoryChangeNotifier {
     package struct Events: OptionSet, Sendable {
         package let rawValue: Int32
 

@@ -2,7 +2,7 @@ import Identity
 import Primitives
 
 /// The route by which a connection reaches a workload. It determines whether the client counts as `outside/clients`.
-package enum WayIn: CaseIterable, Sendable {
+package enum IngressRoute: CaseIterable, Sendable {
     /// A call from another workload's program.
     case peer
     /// A port that the workload publishes itself.
@@ -36,7 +36,7 @@ package enum WayIn: CaseIterable, Sendable {
         case .outsideClients: self = .ownPort
         case .gateway: self = .gateway
         case .sites: self = .site
-        case _ where caller.isOfMesh && caller == callee.portRelay: self = .portRelay
+        case _ where caller.isSystemWorkload && caller == callee.portRelay: self = .portRelay
         default: self = isMarkedOutside ? .forwarder : .peer
         }
     }
@@ -58,7 +58,7 @@ extension WorkloadConfiguration {
     /// The callees' ports to which this workload forwards outside clients under its own name.
     package var forwardedPorts: [(callee: WorkloadName, port: ServicePort)] {
         publish.compactMap { line in
-            guard let callee = line.callee, WayIn(of: self, to: callee, by: line) == .forwarder else {
+            guard let callee = line.callee, IngressRoute(of: self, to: callee, by: line) == .forwarder else {
                 return nil
             }
             return (callee, ServicePort(line.target, line.port.protocol))

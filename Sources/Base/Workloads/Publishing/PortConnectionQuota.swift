@@ -1,7 +1,7 @@
 // Divides one sidecar's connection limit among its published ports.
 
 /// A connection limit, of which half is reserved for the ports in equal parts, and the other half is first come, first served.
-package struct PortShares: Sendable {
+package struct PortConnectionQuota: Sendable {
     private let maximum: Int
 
     package init(maximum: Int) { self.maximum = maximum }

@@ -2,7 +2,7 @@
 
 import Primitives
 
-package struct Preparation: Hashable, Sendable {
+package struct PreLaunchSetup: Hashable, Sendable {
     /// A setup command that runs to completion.
     package struct Step: Hashable, Sendable {
         package var words: [String]
@@ -59,7 +59,7 @@ package struct Preparation: Hashable, Sendable {
     package init() {}
 }
 
-extension Preparation {
+extension PreLaunchSetup {
     var item: CBOR {
         var fields = CBORFields()
         fields[0] = .text(user)
@@ -91,7 +91,7 @@ extension Preparation {
     }
 }
 
-extension Preparation.Step {
+extension PreLaunchSetup.Step {
     fileprivate var item: CBOR {
         .array([.texts(words), .bool(mayFail), .bool(isPrivileged)])
     }
@@ -103,7 +103,7 @@ extension Preparation.Step {
     }
 }
 
-extension Preparation {
+extension PreLaunchSetup {
     /// The path from a systemd unit's `PIDFile=`. Stored specs record it only as their first step, which removes the file.
     package var pidFile: String? {
         steps.first?.words.last.flatMap { steps[0] == Step(removingPIDFile: $0) ? $0 : nil }

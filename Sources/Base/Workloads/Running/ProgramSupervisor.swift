@@ -26,8 +26,8 @@ package struct ProgramStatus: Hashable, Sendable {
     package var lastEnd: Int32?
 }
 
-package struct ProgramSet: Sendable {
-    package enum Order: Hashable, Sendable {
+package struct ProgramSupervisor: Sendable {
+    package enum Action: Hashable, Sendable {
         case start(Int)
         /// Signal every running program.
         case signal(Int32)
@@ -47,7 +47,7 @@ package struct ProgramSet: Sendable {
         fileprivate var failures: UInt64 = 0
 
         package var isRunning: Bool { if case .running = phase { true } else { false } }
-        fileprivate var isOver: Bool { phase == .idle(due: nil) }
+        fileprivate var hasFinished: Bool { phase == .idle(due: nil) }
     }
 
     package private(set) var entries: [Entry]
@@ -68,25 +68,26 @@ package struct ProgramSet: Sendable {
 
     // MARK: Events
 
-    package mutating func started(_ index: Int, at now: MonotonicTime) {
+    package mutating func programStarted(_ index: Int, at now: MonotonicTime) {
         entries[index].phase = .running(since: now)
         entries[index].starts += 1
     }
 
-    package mutating func ended(_ index: Int, _ waitStatus: Int32, at now: MonotonicTime) {
+    package mutating func programExited(_ index: Int, _ waitStatus: Int32, at now: MonotonicTime) {
         var entry = entries[index]
         if case .running(let since) = entry.phase, now - since >= Limits.restartPauseMaximum {
             entry.failures = 0
         }
         entry.failures += 1
         entry.lastEnd = waitStatus
-        let isAgain = !isEnding && entry.program.restart.isDue(after: waitStatus)
-        entry.phase = .idle(due: isAgain ? now + WorkloadSpec.Restart.pause(after: entry.failures) : nil)
+        let isAgain = !isEnding && entry.program.restart.shouldRestart(after: waitStatus)
+        entry.phase = .idle(
+            due: isAgain ? now + WorkloadSpec.RestartPolicy.restartDelay(after: entry.failures) : nil)
         entries[index] = entry
     }
 
     /// Records that the workload is stopping, and cancels all pending starts.
-    package mutating func end() {
+    package mutating func beginStopping() {
         isEnding = true
         for index in entries.indices where !entries[index].isRunning {
             entries[index].phase = .idle(due: nil)
@@ -95,20 +96,20 @@ package struct ProgramSet: Sendable {
 
     // MARK: Due actions
 
-    package mutating func orders(at now: MonotonicTime) -> [Order] {
-        var orders: [Order] = []
-        endHopeless()
-        if decided == nil, let status = decision {
+    package mutating func dueActions(at now: MonotonicTime) -> [Action] {
+        var orders: [Action] = []
+        cancelBlockedPrograms()
+        if decided == nil, let status = exitStatusIfFinished {
             decided = status
-            end()
+            beginStopping()
             killAt = now + Limits.programsEndingDuration
-            if entries.contains(where: \.isRunning) { orders.append(.signal(ProgramSet.terminate)) }
+            if entries.contains(where: \.isRunning) { orders.append(.signal(ProgramSupervisor.terminate)) }
         }
         if let decided, killAt.map({ $0 <= now }) == true || !entries.contains(where: \.isRunning) {
             outcome = decided
             return []
         }
-        for index in entries.indices where isMet(index) {
+        for index in entries.indices where areDependenciesMet(index) {
             if case .idle(let due?) = entries[index].phase, due <= now { orders.append(.start(index)) }
         }
         return orders
@@ -116,24 +117,24 @@ package struct ProgramSet: Sendable {
 
     // MARK: Dependencies
 
-    private func needed(by index: Int) -> [(entry: Entry, isCompleted: Bool)] {
+    private func dependencies(by index: Int) -> [(entry: Entry, isCompleted: Bool)] {
         entries[index].program.needs.compactMap { need in
             entries.first { $0.program.name == need.name }.map { ($0, need.isCompleted) }
         }
     }
 
-    private func isMet(_ index: Int) -> Bool {
-        needed(by: index).allSatisfy { other, isCompleted in
+    private func areDependenciesMet(_ index: Int) -> Bool {
+        dependencies(by: index).allSatisfy { other, isCompleted in
             isCompleted ? !other.isRunning && other.lastEnd == 0 : other.starts > 0
         }
     }
 
     /// Marks as finished, without starting them, the programs that depend on a permanently failed program.
-    private mutating func endHopeless() {
+    private mutating func cancelBlockedPrograms() {
         for _ in entries {
-            for index in entries.indices where entries[index].starts == 0 && !entries[index].isOver {
-                let isHopeless = needed(by: index).contains { other, isCompleted in
-                    other.isOver && (isCompleted ? other.lastEnd != 0 : other.starts == 0)
+            for index in entries.indices where entries[index].starts == 0 && !entries[index].hasFinished {
+                let isHopeless = dependencies(by: index).contains { other, isCompleted in
+                    other.hasFinished && (isCompleted ? other.lastEnd != 0 : other.starts == 0)
                 }
                 if isHopeless { entries[index].phase = .idle(due: nil) }
             }
@@ -144,59 +145,63 @@ package struct ProgramSet: Sendable {
     private static let terminate: Int32 = 15
 
     /// The wait status that the workload should exit with; nil while it should keep running.
-    private var decision: Int32? {
-        let over = entries.filter(\.isOver)
+    private var exitStatusIfFinished: Int32? {
+        let over = entries.filter(\.hasFinished)
         switch ends {
         case "any": return over.first?.lastEnd ?? (over.isEmpty ? nil : 0)
         case "all":
-            guard entries.allSatisfy({ $0.isOver || $0.program.isHelper }) else { return nil }
+            guard entries.allSatisfy({ $0.hasFinished || $0.program.isHelper }) else { return nil }
             return over.compactMap(\.lastEnd).first { $0 != 0 } ?? 0
         default:
             // Exit when the named program has finished, or when all programs have, in case no program has that name.
             let named = entries.first { $0.program.name == ends }
-            guard named?.isOver == true || over.count == entries.count else { return nil }
+            guard named?.hasFinished == true || over.count == entries.count else { return nil }
             return named?.lastEnd ?? 0
         }
     }
 
-    package var next: MonotonicTime? {
+    package var nextDeadline: MonotonicTime? {
         entries.indices.reduce(decided == nil ? nil : killAt) { next, index in
-            if case .idle(let due) = entries[index].phase, isMet(index) { .earlier(next, due) } else { next }
+            if case .idle(let due) = entries[index].phase, areDependenciesMet(index) {
+                .earlier(next, due)
+            } else {
+                next
+            }
         }
     }
 
     /// Returns the status of each program.
     ///
     /// - Parameter wall: the wall-clock time at `now`, in milliseconds since 1970.
-    package func standings(at now: MonotonicTime, wall: UInt64) -> [ProgramStatus] {
+    package func statuses(at now: MonotonicTime, wall: UInt64) -> [ProgramStatus] {
         entries.map { entry in
             var since: UInt64 = 0
             if case .running(let begin) = entry.phase { since = wall - min(wall, (now - begin).milliseconds) }
             return ProgramStatus(
                 name: entry.program.name, isRunning: entry.isRunning,
-                startsAgain: !entry.isRunning && !entry.isOver, since: since,
+                startsAgain: !entry.isRunning && !entry.hasFinished, since: since,
                 restarts: entry.starts > 0 ? entry.starts - 1 : 0, lastEnd: entry.lastEnd)
         }
     }
 }
 
-extension WorkloadSpec.Restart {
+extension WorkloadSpec.RestartPolicy {
     /// Returns whether this policy restarts a program that has exited with the given wait(2) status.
-    package func isDue(after waitStatus: Int32) -> Bool {
+    package func shouldRestart(after waitStatus: Int32) -> Bool {
         switch self {
         case .always: true
         case .never: false
-        case .onFailure: !WorkloadSpec.Restart.isClean(waitStatus)
+        case .onFailure: !WorkloadSpec.RestartPolicy.isCleanExit(waitStatus)
         }
     }
 
     /// Returns whether a wait status is a clean exit: code 0, or termination by SIGHUP, SIGINT, SIGPIPE or SIGTERM.
-    package static func isClean(_ waitStatus: Int32) -> Bool {
+    package static func isCleanExit(_ waitStatus: Int32) -> Bool {
         waitStatus == 0 || [1, 2, 13, 15].contains(waitStatus)
     }
 
     /// Returns the delay before a restart, after `failures` consecutive unexpected exits.
-    package static func pause(after failures: UInt64) -> MonotonicTime.Duration {
+    package static func restartDelay(after failures: UInt64) -> MonotonicTime.Duration {
         min(Limits.restartPause * (1 << min(max(failures, 1) - 1, 20)), Limits.restartPauseMaximum)
     }
 }
