@@ -21,12 +21,12 @@ struct ContainerHook {
         }
         let found: String? =
             running.isEmpty
-            ? "\(failure): no launch is running in \(parent)" : running.compactMap(problem).first
+            ? "\(failure): no launch is running in \(parent)" : running.compactMap(requestFailure).first
         if let found { throw LaunchFailure(found, fix: "", exitCode: 1) }
         exit(0)
     }
 
-    private func problem(of directory: String) -> String? {
+    private func requestFailure(of directory: String) -> String? {
         guard
             let socket = Socket.connected(to: directory + "/" + MeshPaths.adminSocketName, isBlocking: false)
         else {

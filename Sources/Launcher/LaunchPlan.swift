@@ -13,8 +13,8 @@ struct LaunchPlan {
     var configurationFile: String?
     var account: Account
     var paths: MeshPaths
-    var identity: IdentityPlan
-    var ownAddress: OwnAddress
+    var identity: IDMappingPlan
+    var ownAddress: WorkloadAddresses
     @Boxed var masks: MaskPlan
     var instance: InstanceID
     /// The file that the command's first word resolves to.
@@ -29,7 +29,7 @@ struct LaunchPlan {
     /// The image that the program runs in, or nil for a program on the host.
     @Boxed var image: ImagePlan?
     /// The additional programs that have their own images. Excludes the program whose image is the workload's main image.
-    var parts: [ImagePart] = []
+    var parts: [ProgramWithImage] = []
     /// Whether each program that has its own image runs as PID 1 of its own PID namespace.
     var isProcessOne = false
     /// Whether the runner restarts the program after every exit.
@@ -47,7 +47,7 @@ struct LaunchPlan {
     /// Reports the program's exit to the runner. Nil if the launch isn't managed by a runner.
     var exitNotice: ExitNoticeWriter?
     /// The control groups that limit the workload's processes; nil for no limits.
-    var limited: LimitedGroup?
+    var limited: WorkloadCgroups?
     /// The launcher's pid in the host's pid namespace.
     let launcher = getpid()
     var joins: Bool
@@ -87,5 +87,5 @@ struct NotifyPlan {
     var relay: String
 
     /// The relay's path as the workload sees it: the same path, or /run/systemd/notify if that path is too long for a socket address.
-    var inside: String { UnixAddress(relay) == nil ? "/run/systemd/notify" : relay }
+    var workloadPath: String { UnixAddress(relay) == nil ? "/run/systemd/notify" : relay }
 }

@@ -29,12 +29,12 @@ extension LaunchPlan {
                     ? "depends on the trust domain, which the first launch creates" : ownAddress.text),
             "directories \(paths.runtime), \(paths.state), \(paths.config), \(paths.cache)",
             "sidecar     \(sidecar)",
-            "namespace A ids \(LaunchPlan.line(identity.users)) groups \(LaunchPlan.line(identity.groups))",
-            "namespace B ids \(LaunchPlan.line(identity.innerUsers)) "
-                + "groups \(LaunchPlan.line(identity.innerGroups))",
+            "namespace A ids \(LaunchPlan.formatExtents(identity.users)) groups \(LaunchPlan.formatExtents(identity.groups))",
+            "namespace B ids \(LaunchPlan.formatExtents(identity.innerUsers)) "
+                + "groups \(LaunchPlan.formatExtents(identity.innerGroups))",
             "datapath    \(configuration.datapath.rawValue)",
         ]
-        for space in datapath == .veth ? [NetworkPlan.Space.mesh, .workload] : [.workload] {
+        for space in datapath == .veth ? [NetworkPlan.Namespace.mesh, .workload] : [.workload] {
             var ipv6 = datapath == .veth ? NetworkPlan.settingsOfIPv6 : []
             if space == .workload { ipv6.append(NetworkPlan.withoutIPv6) }
             for setting in NetworkPlan.settings(space, pingGroups: pings) + ipv6 {
@@ -47,16 +47,16 @@ extension LaunchPlan {
         return lines.joined(separator: "\n") + "\n"
     }
 
-    private static func line(_ extents: [IdentityPlan.Extent]) -> String {
+    private static func formatExtents(_ extents: [IDMappingPlan.Extent]) -> String {
         extents.map { "\($0.inside) \($0.outside) \($0.count)" }.joined(separator: ", ")
     }
 }
 
-extension OwnAddress {
+extension WorkloadAddresses {
     fileprivate var text: String { "\(IPAddress(v4: v4))" + (v6.map { ", \($0)" } ?? "") }
 }
 
-extension NetworkPlan.Space {
+extension NetworkPlan.Namespace {
     fileprivate var letter: String {
         switch self {
         case .workload: "W"

@@ -8,7 +8,7 @@ import Workloads
 
 struct LaunchPreparation {
     let arguments: LaunchArguments
-    let programs: Programs
+    let programs: ExecutableLocator
     /// The caller's descriptors that the program inherits.
     let handed: [Int32]
     /// The account that starts the launcher, whose node and trust domain are used.
@@ -32,7 +32,7 @@ struct LaunchPreparation {
         }
         var configuration = try arguments.overrides.configuration(
             over: file, command: told, suffix: LaunchPreparation.randomSuffix(),
-            trustDomain: ownDomain, runs: arguments.action != .printConfiguration)
+            trustDomain: localTrustDomain, runs: arguments.action != .printConfiguration)
         // Drop the readiness check for an unmanaged launch, because only the runner would ever report the workload as ready.
         if arguments.action == .launch, !arguments.keepsChanges { configuration.readiness = nil }
         if arguments.forwards, configuration.isGateway {
@@ -42,8 +42,8 @@ struct LaunchPreparation {
     }
 
     /// The name of the local trust domain, or nil if it is unknown or no flag needs it.
-    private var ownDomain: String? {
-        guard arguments.overrides.spellsDomain else { return nil }
+    private var localTrustDomain: String? {
+        guard arguments.overrides.includesTrustDomain else { return nil }
         let bundle = FileBytes.read(Directories.paths(for: account).trustBundleFile)
         return bundle.flatMap { try? TrustBundle(canonical: $0) }?.trustDomain
     }
@@ -54,39 +54,39 @@ struct LaunchPreparation {
     /// Plans the launch. If root launches for a configured user, this first switches to that user. Also starts the node, except
     /// in a dry run.
     func plan(_ configuration: WorkloadConfiguration) throws(LaunchFailure) -> LaunchPlan {
-        try LaunchPreparation.refuseInheritedListeners()
-        try LaunchPreparation.refuseRelativeDirectories()
-        if arguments.action == .launch { try LaunchPreparation.refuseNesting() }
+        try LaunchPreparation.rejectInheritedListeners()
+        try LaunchPreparation.rejectRelativeDirectories()
+        if arguments.action == .launch { try LaunchPreparation.rejectNestedLaunch() }
         // Resolve paths before the working directory changes, because the config file and the command may be relative to it.
         let configurationFile = try arguments.configurationFile.map(LaunchPreparation.realPath)
-        let instance = InstanceID(LaunchPreparation.random(16))!
-        if arguments.action == .launch { PersistentRuntime.choose(for: account) }
+        let instance = InstanceID(LaunchPreparation.randomBytes(16))!
+        if arguments.action == .launch { PersistentRuntime.setUp(for: account) }
         var system = Directories.paths(for: account)
-        let images = try imagePrograms(configuration, instance, system)
+        let images = try prepareImages(configuration, instance, system)
         let image = images.first
         let (command, executable) =
-            if let image { (image.command, image.executable) } else { try hostProgram(configuration) }
+            if let image { (image.command, image.executable) } else { try findHostProgram(configuration) }
         // Bind published ports now, while running as the caller (who may be allowed privileged ports), and so that a failure
         // comes early.
         let published = arguments.action == .launch ? try PublishedSockets.open(for: configuration) : []
         var guest: GuestRenewal?
         if arguments.action == .launch {
             try LaunchPreparation.makeDirectories(system, account)
-            system = try SystemNode.meet(system, account)
+            system = try SystemNode.selectNode(system, account)
             guest = try joinAsGuest(configuration, system)
             try RunDirectories.make(for: configuration)
         }
-        let owner = try owner(configuration, images, executable, instance, system)
+        let owner = try resolveOwner(configuration, images, executable, instance, system)
         if arguments.action == .launch, image == nil, !configuration.isGateway {
-            MaskPlan.makeMultiplexerDirectory(owner.account)
+            MaskPlan.createTmuxDirectory(owner.account)
         }
-        let masks = try MaskPlan.survey(
+        let masks = try MaskPlan.forCurrentHost(
             configuration, configurationFile: configurationFile, paths: owner.paths, account: owner.account)
         var plan = LaunchPlan(
             configuration: configuration, command: command, configurationFile: configurationFile,
             account: owner.account, paths: owner.paths, identity: owner.identity,
             ownAddress: owner.address, masks: masks, instance: instance,
-            executable: executable, sidecar: try programs.own("mesh-sidecar"), environment: [],
+            executable: executable, sidecar: try programs.meshExecutable("mesh-sidecar"), environment: [],
             workingDirectory: LaunchPreparation.workingDirectory(), handed: handed, joins: arguments.joins,
             logsToStandardError: arguments.logsToStandardError)
         plan.ownAddress = owner.address.moved(
@@ -95,14 +95,17 @@ struct LaunchPreparation {
         plan.guest = guest
         plan.isForOtherUser = owner.account.userID != account.userID
         plan.published = published
-        plan.isProcessOne = image != nil && wantsProcessOne(configuration)
+        plan.isProcessOne = image != nil && runsAsPID1(configuration)
         plan.isService = isManaged && configuration.restart == .always && !configuration.schedule.isSet
         do throws(ConfigurationError) {
             plan.flags = try arguments.overrides.flags(
-                in: configuration.workload.namespace, command: arguments.command, trustDomain: ownDomain)
+                in: configuration.workload.namespace, command: arguments.command,
+                trustDomain: localTrustDomain)
         } catch { throw LaunchFailure(error) }
         try plan.addInheritedEnvironment(of: image?.image, programs)
-        for (program, prepared) in zip(LaunchPreparation.parts(configuration), images.dropFirst()) {
+        for (program, prepared) in zip(
+            LaunchPreparation.programsWithOwnImage(configuration), images.dropFirst())
+        {
             try plan.add(program, prepared)
         }
         return plan
@@ -125,7 +128,7 @@ struct LaunchPreparation {
 
     /// Returns whether an image's program should run as PID 1. Runners of earlier releases don't set the variable, so their
     /// workloads run under init.
-    private func wantsProcessOne(_ configuration: WorkloadConfiguration) -> Bool {
+    private func runsAsPID1(_ configuration: WorkloadConfiguration) -> Bool {
         isManaged
             ? Directories.environment(MeshPaths.processOneName) != nil
             : !arguments.hasInit && configuration.hasInit != true
@@ -135,58 +138,63 @@ struct LaunchPreparation {
     private struct Owner {
         let account: Account
         let paths: MeshPaths
-        let identity: IdentityPlan
-        let address: OwnAddress
+        let identity: IDMappingPlan
+        let address: WorkloadAddresses
         /// The executable's digests, if root computed them before switching to another user.
         var digest: GrantedExecutable?
     }
 
     /// Determines the workload's owner. Starts the node, and starts the sidecar as soon as its user is known.
-    private func owner(
-        _ configuration: WorkloadConfiguration, _ images: [ImagePreparation.Prepared],
+    private func resolveOwner(
+        _ configuration: WorkloadConfiguration, _ images: [ImagePreparation.PreparedImage],
         _ executable: ExecutableImage, _ instance: InstanceID, _ system: MeshPaths
     ) throws(LaunchFailure) -> Owner {
         let isLaunch = arguments.action == .launch
         // Switch to a host user only without an image, because an image's `user` refers to the image's own users.
         guard images.isEmpty, case .named(let name) = configuration.user, geteuid() == 0 else {
-            let identity = try begin(configuration, images, instance, system, account)
+            let identity = try chooseIDsAndStartSidecar(configuration, images, instance, system, account)
             return Owner(
                 account: account, paths: system, identity: identity,
-                address: try meetNode(configuration, system))
+                address: try startNodeAndGetAddress(configuration, system))
         }
-        let address = try meetNode(configuration, system)
+        let address = try startNodeAndGetAddress(configuration, system)
         // Hashed as root, which vouches for the digest: the user may not be able to read the file.
-        let digest = isLaunch ? executable.granted(cache: system.cache) : nil
-        let (account, paths) = try SystemLaunch.become(
+        let digest = isLaunch ? executable.certifiedDigests(cache: system.cache) : nil
+        let (account, paths) = try SystemLaunch.switchToUser(
             name, workload: configuration.workload, executable: digest, system: system, isDry: !isLaunch)
         if isLaunch { try LaunchPreparation.makeDirectories(paths, account) }
         return Owner(
             account: account, paths: paths,
-            identity: try begin(configuration, images, instance, paths, account), address: address,
+            identity: try chooseIDsAndStartSidecar(configuration, images, instance, paths, account),
+            address: address,
             digest: digest)
     }
 
-    private func meetNode(
+    private func startNodeAndGetAddress(
         _ configuration: WorkloadConfiguration, _ system: MeshPaths
-    ) throws(LaunchFailure) -> OwnAddress {
-        if arguments.action == .launch { try NodeStart.ensure(system, programs: programs, mayReplace: true) }
-        return try OwnAddress.of(configuration.workload, in: system, waits: arguments.action == .launch)
+    ) throws(LaunchFailure) -> WorkloadAddresses {
+        if arguments.action == .launch {
+            try NodeStart.ensureRunning(system, programs: programs, mayReplace: true)
+        }
+        return try WorkloadAddresses.resolve(
+            configuration.workload, in: system, waits: arguments.action == .launch)
     }
 
     /// Chooses the ID mapping and starts the sidecar, which loads while the rest of the launch is planned.
-    private func begin(
-        _ configuration: WorkloadConfiguration, _ images: [ImagePreparation.Prepared], _ instance: InstanceID,
+    private func chooseIDsAndStartSidecar(
+        _ configuration: WorkloadConfiguration, _ images: [ImagePreparation.PreparedImage],
+        _ instance: InstanceID,
         _ paths: MeshPaths, _ account: Account
-    ) throws(LaunchFailure) -> IdentityPlan {
+    ) throws(LaunchFailure) -> IDMappingPlan {
         let identity =
             if let image = images.first {
                 images.first { $0.identity.writer != .anybody }?.identity ?? image.identity
-            } else { try IdentityPlan.choose(configuration.user, account: account) }
+            } else { try IDMappingPlan.choose(configuration.user, account: account) }
         guard arguments.action == .launch else { return identity }
         // An unmanaged gateway has no program, so it needs no user namespace. A managed one has one so that the runner's user can
         // inspect it.
         try earlyLaunch.start(
-            in: try InstanceDirectory(instance, in: paths), try programs.own("mesh-sidecar"),
+            in: try InstanceDirectory(instance, in: paths), try programs.meshExecutable("mesh-sidecar"),
             configuration.isGateway && !isManaged ? nil : identity,
             logs: !arguments.logsToStandardError)
         return identity
@@ -195,20 +203,20 @@ struct LaunchPreparation {
     // MARK: Finding the program
 
     /// Prepares the workload's image, and those of programs that have their own.
-    private func imagePrograms(
+    private func prepareImages(
         _ configuration: WorkloadConfiguration, _ instance: InstanceID, _ paths: MeshPaths
-    ) throws(LaunchFailure) -> [ImagePreparation.Prepared] {
+    ) throws(LaunchFailure) -> [ImagePreparation.PreparedImage] {
         let own = configuration.primaryProgram.map(configuration.withOnlyProgram) ?? configuration
         guard !own.image.name.isEmpty else { return [] }
         var preparation = ImagePreparation(
             configuration: own, paths: paths, account: account, programs: programs,
-            instance: instance, hostName: InstanceHostName.of(configuration),
+            instance: instance, hostName: InstanceHostName.hostName(configuration),
             keepsChanges: arguments.keepsChanges, isDry: arguments.action != .launch)
-        preparation.scratchBase = configuration.scratchBase(of: instance)
+        preparation.scratchBase = configuration.scratchVersion(of: instance)
         let first = try preparation.prepare(
             arguments.command.isEmpty ? own.command.map { SystemText($0) } : givenCommand)
         var prepared = [first]
-        for program in LaunchPreparation.parts(configuration) {
+        for program in LaunchPreparation.programsWithOwnImage(configuration) {
             preparation.configuration = configuration.withOnlyProgram(program)
             preparation.part = (program.name, first.image.changes)
             prepared.append(try preparation.prepare(program.command.map { SystemText($0) }))
@@ -217,17 +225,17 @@ struct LaunchPreparation {
     }
 
     /// Returns the programs that have their own image, except the one that provides the workload's main image.
-    private static func parts(_ configuration: WorkloadConfiguration) -> [WorkloadProgram] {
+    private static func programsWithOwnImage(_ configuration: WorkloadConfiguration) -> [WorkloadProgram] {
         configuration.programs.filter { $0.hasImage && $0 != configuration.primaryProgram }
     }
 
     /// Changes to the configured working directory, then finds the command of a program that runs without an image.
-    private func hostProgram(
+    private func findHostProgram(
         _ configuration: WorkloadConfiguration
     ) throws(LaunchFailure) -> ([SystemText], ExecutableImage) {
         if configuration.isGateway {
             // A gateway runs only the sidecar, so the certificate identifies the sidecar's executable.
-            let sidecar = SystemText(try programs.own("mesh-sidecar"))
+            let sidecar = SystemText(try programs.meshExecutable("mesh-sidecar"))
             return ([sidecar], ExecutableImage.open(sidecar))
         }
         let directory = configuration.image.directory
@@ -248,7 +256,7 @@ struct LaunchPreparation {
     }
 
     /// Throws if a mesh directory variable is a relative path, which each process could resolve differently.
-    private static func refuseRelativeDirectories() throws(LaunchFailure) {
+    private static func rejectRelativeDirectories() throws(LaunchFailure) {
         for name in MeshPaths.ownVariables {
             guard let directory = Directories.environment(name), !directory.hasPrefix("/") else { continue }
             throw LaunchFailure(
@@ -262,11 +270,11 @@ struct LaunchPreparation {
         for (directory, variable) in [
             (paths.state, "MESH_STATE_DIR"), (paths.runtime, "MESH_RUNTIME_DIR"),
             (paths.instancesDirectory, "MESH_RUNTIME_DIR"),
-        ] { try Directories.make(directory, owner: account.userID, setting: variable) }
+        ] { try Directories.createPrivate(directory, owner: account.userID, setting: variable) }
         // Create these directories so that they are masked; otherwise the program could create them itself. Failure is ignored,
         // because on a read-only file system the program can't create them either.
         for directory in [paths.config, paths.cache] {
-            try? Directories.make(
+            try? Directories.createPrivate(
                 directory, owner: account.userID, setting: "MESH_CONFIG_DIR or MESH_CACHE_DIR")
         }
     }
@@ -278,7 +286,8 @@ struct LaunchPreparation {
         _ name: SystemText, _ path: String?
     ) throws(LaunchFailure) -> SystemText {
         let search =
-            path.map { Programs.search(name, path: Array($0.utf8.dropFirst(5))) } ?? Programs.search(name)
+            path.map { ExecutableLocator.search(name, path: Array($0.utf8.dropFirst(5))) }
+            ?? ExecutableLocator.search(name)
         switch search {
         case .found(let path): return path
         case .notExecutable(let path):
@@ -293,7 +302,7 @@ struct LaunchPreparation {
     }
 
     /// Throws if a service manager passed listening sockets (socket activation), because they would bypass the sidecar.
-    private static func refuseInheritedListeners() throws(LaunchFailure) {
+    private static func rejectInheritedListeners() throws(LaunchFailure) {
         guard let count = Directories.environment("LISTEN_FDS"), count != "0" else { return }
         if let owner = Directories.environment("LISTEN_PID"), owner != String(getpid()) { return }
         throw LaunchFailure(
@@ -303,7 +312,7 @@ struct LaunchPreparation {
 
     /// Throws if the launcher is running inside a workload, where the required kernel interfaces and mesh's directories are
     /// unavailable.
-    private static func refuseNesting() throws(LaunchFailure) {
+    private static func rejectNestedLaunch() throws(LaunchFailure) {
         guard let resolver = FileBytes.read("/etc/resolv.conf"), WorkloadResolver.isConfigured(in: resolver)
         else {
             return
@@ -328,7 +337,7 @@ struct LaunchPreparation {
         return path.pointee == CChar(UInt8(ascii: "/")) ? SystemText(path) : nil
     }
 
-    static func random(_ count: Int) -> [UInt8] {
+    static func randomBytes(_ count: Int) -> [UInt8] {
         [UInt8](unsafeUninitializedCapacity: count) { buffer, filled in
             // getentropy fills up to 256 bytes completely, and blocks until the kernel's pool is initialized.
             filled = getentropy(buffer.baseAddress!, count) == 0 ? count : 0
@@ -338,13 +347,13 @@ struct LaunchPreparation {
 
     private static func randomSuffix() -> String {
         let letters = Array("abcdefghijklmnopqrstuvwxyz0123456789".utf8)
-        return String(decoding: random(6).map { letters[Int($0) % letters.count] }, as: UTF8.self)
+        return String(decoding: randomBytes(6).map { letters[Int($0) % letters.count] }, as: UTF8.self)
     }
 }
 
 extension LaunchPlan {
     /// Adds the program's environment, its working directory, and its files for name resolution.
-    fileprivate mutating func addInheritedEnvironment(of image: ImagePlan?, _ programs: Programs)
+    fileprivate mutating func addInheritedEnvironment(of image: ImagePlan?, _ programs: ExecutableLocator)
         throws(LaunchFailure)
     {
         guard let image else {
@@ -352,23 +361,23 @@ extension LaunchPlan {
             notify = Directories.environment("NOTIFY_SOCKET").map {
                 NotifyPlan(manager: $0, relay: instanceDirectory + "/notify.sock")
             }
-            if let inside = notify?.inside, !masks.hides(inside), inside != notify?.relay {
+            if let inside = notify?.workloadPath, !masks.hides(inside), inside != notify?.relay {
                 throw LaunchFailure(
                     "the runtime directory \(paths.runtime) is too long for the NOTIFY_SOCKET proxy",
                     fix: "set MESH_RUNTIME_DIR to a shorter path")
             }
-            addNameFiles()
+            addResolverFileMounts()
             var variables = WorkloadEnvironment(SystemText.environment())
             if !configuration.image.directory.isEmpty, let workingDirectory {
                 variables.set(SystemText(Array("PWD=".utf8) + workingDirectory.bytes))
             }
-            try DevicePlan(configuration.image, programs: programs).extend(&variables, under: [])
+            try DevicePlan(configuration.image, programs: programs).addVariables(&variables, under: [])
             for variable in configuration.image.environment { variables.set(SystemText(variable)) }
-            variables.prepare(hasState: configuration.hasState, notifySocket: notify?.inside)
+            variables.prepare(hasState: configuration.hasState, notifySocket: notify?.workloadPath)
             environment = variables.variables
             return
         }
-        try image.refuseHiddenVolumes(masks)
+        try image.rejectHiddenVolumes(masks)
         self.image = image
         let isAlone = identity.writer == .anybody
         self.image?.rights.isAlone = isAlone
@@ -379,24 +388,24 @@ extension LaunchPlan {
 
     /// Adds a program that has an image of its own.
     fileprivate mutating func add(
-        _ program: WorkloadProgram, _ prepared: ImagePreparation.Prepared
+        _ program: WorkloadProgram, _ prepared: ImagePreparation.PreparedImage
     ) throws(LaunchFailure) {
         var image = prepared.image
-        try image.refuseHiddenVolumes(masks)
+        try image.rejectHiddenVolumes(masks)
         // All programs share the workload's ID mapping.
         image.rights.isAlone = identity.writer == .anybody
         parts.append(
-            ImagePart(
+            ProgramWithImage(
                 name: program.name, image: image, command: prepared.command,
                 environment: image.environment(hasState: configuration.hasState))
         )
     }
 
     /// Adds bind mounts that show the instance's own resolv.conf and hosts files in /etc, and one for the notification relay.
-    fileprivate mutating func addNameFiles() {
+    fileprivate mutating func addResolverFileMounts() {
         for name in ["resolv.conf", "hosts"] {
             // If the entry is a symlink, mount over the link itself, so that its target may change or be replaced.
-            let entry: String = MaskPlan.unfollowed("/etc/" + name)
+            let entry: String = MaskPlan.resolvingParents("/etc/" + name)
             let target: String = MaskPlan.resolved(entry)
             for path in masks.hides(target) ? [entry, target] : [entry] {
                 masks.binds.append(MaskPlan.Bind("\(instanceDirectory)/\(name)", at: path, isReadOnly: true))
@@ -404,7 +413,8 @@ extension LaunchPlan {
         }
         if let notify {
             masks.binds.append(
-                MaskPlan.Bind(notify.relay, at: MaskPlan.unfollowed(notify.inside), isReadOnly: false))
+                MaskPlan.Bind(
+                    notify.relay, at: MaskPlan.resolvingParents(notify.workloadPath), isReadOnly: false))
         }
     }
 }

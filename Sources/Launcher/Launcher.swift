@@ -4,7 +4,7 @@
 //
 //   The launcher stays in its caller's namespaces and holds no key. It parses the arguments and config,
 //   starts the sidecar (`EarlyLaunch`), and plans the rest while the sidecar loads. It then starts the node
-//   if none is running, forks the `Builder`, and supervises the workload (`Supervisor`). Finally it exits
+//   if none is running, forks the `NamespaceBuilder`, and supervises the workload (`Supervisor`). Finally it exits
 //   with the workload's status (`LaunchShutdown`).
 //
 //   The launcher is single-threaded, because a multithreaded process cannot enter a user namespace. This also
@@ -17,14 +17,14 @@ import Workloads
 package enum Launcher {
     /// Runs the action given on the command line, then exits.
     package static func run() -> Never {
-        Descriptors.fillStreams()
+        Descriptors.ensureStandardStreams()
         let words = SystemText.arguments.dropFirst()
         if words.first?.description == UserNamespaceIDs.subcommand {
             UserNamespaceIDs.run(Array(words.dropFirst()))
         }
-        if words.first?.description == LimitSurvey.subcommand { LimitSurvey.run() }
-        let inherited = InheritedDescriptors.take()
-        let signals = InheritedSignals.takeOver()
+        if words.first?.description == LimitSupportReport.subcommand { LimitSupportReport.run() }
+        let inherited = InheritedDescriptors.captureAndCloseUnsafe()
+        let signals = InheritedSignals.saveAndBlockAll()
         do throws(LaunchFailure) {
             let arguments = try LaunchArguments(
                 parsing: SystemText.arguments.dropFirst().map(\.description))
@@ -49,7 +49,7 @@ package enum Launcher {
             dup2(input, STDIN_FILENO)
             close(input)
         }
-        let programs = try Programs.beside()
+        let programs = try ExecutableLocator.forCurrentExecutable()
         // Open the exit notice before the launcher switches to the workload's user.
         let exitNotice: ExitNoticeWriter? = ExitNoticeWriter()
         let preparation = LaunchPreparation(arguments: arguments, programs: programs, handed: inherited.kept)
@@ -65,7 +65,7 @@ package enum Launcher {
             StandardStreams.printError("warning: \(warning.error)")
         }
         // The cgroup is set up before the sidecar starts. Its limits don't apply to the sidecar.
-        let limited = arguments.action == .launch ? LimitedGroup.make(configuration) : nil
+        let limited = arguments.action == .launch ? WorkloadCgroups.make(configuration) : nil
         defer { limited?.remove() }
         let supervisor: Supervisor
         do throws(LaunchFailure) {
@@ -78,7 +78,7 @@ package enum Launcher {
             inherited.warn(to: plan)
             supervisor = try makeSupervisor(plan, signals, directory, sidecar)
         } catch {
-            preparation.earlyLaunch.abandon()
+            preparation.earlyLaunch.cleanUpAfterFailure()
             throw error
         }
         LaunchShutdown(of: supervisor, after: supervisor.run()).run()
@@ -89,13 +89,13 @@ package enum Launcher {
         _ first: FirstSidecar
     ) throws(LaunchFailure) -> Supervisor {
         var plan = planned
-        try directory.fill(plan)
+        try directory.populate(plan)
         do throws(LaunchFailure) {
             try plan.image?.changes.start()
-            for part in plan.parts { try part.image.changes.startBeside() }
+            for part in plan.parts { try part.image.changes.prepareForExtraProgram() }
             let log = try OutputLog.make(plan)
             plan.output = log?.writers ?? []
-            plan.digest = plan.digest ?? plan.executable.granted(cache: plan.paths.cache)
+            plan.digest = plan.digest ?? plan.executable.certifiedDigests(cache: plan.paths.cache)
             let sidecar = SidecarSupervision(
                 plan: plan, first: first, log: plan.logsToStandardError ? nil : directory.log,
                 digest: plan.digest)
@@ -104,7 +104,7 @@ package enum Launcher {
             return Supervisor(
                 handles, plan: plan, signals: signals, directory: directory, sidecar: sidecar, log: log)
         } catch {
-            plan.image?.changes.finish(in: first.userNamespace)
+            plan.image?.changes.removeObsolete(in: first.userNamespace)
             throw error
         }
     }
@@ -131,7 +131,7 @@ struct LaunchHandles {
         _ sidecar: FirstSidecar,
         _ log: OutputLog?
     ) throws(LaunchFailure) {
-        signals = try InheritedSignals.descriptor()
+        signals = try InheritedSignals.makeSignalDescriptor()
         docker = try DockerSocket(plan)
         if plan.configuration.isGateway {
             builder = 0
@@ -151,7 +151,7 @@ struct LaunchHandles {
         self.builderChannel = builderChannel
         self.initChannel = initChannel
         startPipe = start[1]
-        let builder = Builder(
+        let builder = NamespaceBuilder(
             plan: plan, signals: inherited, channel: builderEnd, userNamespace: sidecar.userNamespace,
             initChannel: initEnd, startPipe: start[0],
             launcherDescriptors: [

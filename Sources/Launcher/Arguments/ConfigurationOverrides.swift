@@ -6,7 +6,7 @@ import Workloads
 
 /// The configuration values given as command-line flags. Single values override the config file's; lists are appended to its lists.
 package struct ConfigurationOverrides: Equatable, Sendable {
-    private struct Text: Equatable, Sendable {
+    private struct RawFlag: Equatable, Sendable {
         let key: String
         let text: String
     }
@@ -18,14 +18,14 @@ package struct ConfigurationOverrides: Equatable, Sendable {
     package var metricsPort: UInt16?
     /// The remaining flags, in order. They stay unparsed until the namespace of the workload names in them is known, because a
     /// later flag or the config file may set it.
-    private var texts: [Text] = []
+    private var texts: [RawFlag] = []
 
     var changesAccess: Bool { texts.contains { $0.key == "accepts" || $0.key == "publish" } }
 
     package init() {}
 
     /// Stores the value of the flag for `key`, and throws if the value is invalid.
-    package mutating func take(_ text: String, of key: ConfigurationKey) throws(ConfigurationError) {
+    package mutating func setValue(_ text: String, of key: ConfigurationKey) throws(ConfigurationError) {
         switch key.form {
         case .workload: name = text
         case .namespace: namespace = try ConfigurationGrammar.namespace(text)
@@ -35,12 +35,12 @@ package struct ConfigurationOverrides: Equatable, Sendable {
             if !key.containsWorkloadNames {
                 try flags.read(text, of: key, NameResolutionContext(namespace: "default", trustDomain: nil))
             }
-            texts.append(Text(key: key.name, text: text))
+            texts.append(RawFlag(key: key.name, text: text))
         }
     }
 
     /// Whether any workload name in the flags includes a trust domain.
-    var spellsDomain: Bool {
+    var includesTrustDomain: Bool {
         texts.contains { text in
             ConfigurationKey.named(text.key)?.containsWorkloadNames == true
                 && text.text.utf8.count { $0 == UInt8(ascii: "/") } > 1
@@ -127,12 +127,12 @@ package struct ConfigurationOverrides: Equatable, Sendable {
         if let file, file.isNamed {
             return (try ConfigurationGrammar.workload(namespace: space, name: file.workload.name), true)
         }
-        let made = ConfigurationOverrides.madeUpName(program: program, suffix: suffix)
+        let made = ConfigurationOverrides.generatedName(program: program, suffix: suffix)
         return (try ConfigurationGrammar.workload(namespace: space, name: made), false)
     }
 
     /// Returns a generated workload name of the form `<basename>-<suffix>`, which is a valid DNS label.
-    static func madeUpName(program: String, suffix: String) -> String {
+    static func generatedName(program: String, suffix: String) -> String {
         let base = program.split(separator: "/").last.map(String.init) ?? program
         var label = base.lowercased().utf8.map { byte in
             let isPlain =

@@ -57,14 +57,15 @@ package struct LaunchArguments: Equatable, Sendable {
                         ? "pass a config file with --config, as in: mesh-launch --config \(word)"
                         : "put the command after --, as in: mesh-launch -- \(word)")
             }
-            try take(word, &rest)
+            try parseOption(word, &rest)
         }
         for word in command where word.utf8.contains(0) {
             throw LaunchFailure("a command argument contains a NUL byte", fix: "remove the byte")
         }
     }
 
-    private mutating func take(_ word: String, _ rest: inout ArraySlice<String>) throws(LaunchFailure) {
+    private mutating func parseOption(_ word: String, _ rest: inout ArraySlice<String>) throws(LaunchFailure)
+    {
         let parts = word.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
         let name = String(parts[0])
         if let set = LaunchArguments.switches[name] {
@@ -83,7 +84,7 @@ package struct LaunchArguments: Equatable, Sendable {
         } else if let key = ConfigurationKey.all.first(where: { $0.flag?.name == name }) {
             let value = try value(of: name, parts, &rest)
             do throws(ConfigurationError) {
-                try overrides.take(value, of: key)
+                try overrides.setValue(value, of: key)
             } catch {
                 throw LaunchFailure("\(name): \(error.what)", fix: error.fix)
             }

@@ -38,7 +38,7 @@ struct Account: Equatable, Sendable {
     }
 
     /// Permanently switches this process to the account's user and groups, and updates the environment to match.
-    func become() throws(LaunchFailure) {
+    func switchToUser() throws(LaunchFailure) {
         try checked(initgroups(name, groupID), "cannot set the groups of \(name)")
         try checked(setgid(groupID), "cannot switch to group \(groupID) of \(name)")
         try checked(setuid(userID), "cannot switch to user \(name)") {

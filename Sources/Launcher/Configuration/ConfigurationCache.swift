@@ -14,7 +14,7 @@ import Workloads
 enum ConfigurationCache {
     /// Loads the config file. The compiler's errors, with file and line, go to standard error.
     static func load(
-        _ path: String, paths: MeshPaths, account: Account, programs: Programs
+        _ path: String, paths: MeshPaths, account: Account, programs: ExecutableLocator
     ) throws(LaunchFailure) -> WorkloadConfiguration {
         guard let content = FileBytes.read(path, limit: Limits.configurationBytesMaximum) else {
             throw LaunchFailure(
@@ -33,15 +33,15 @@ enum ConfigurationCache {
             }
         }
         let (bytes, configuration) = try compile(path, programs: programs)
-        keep(bytes, as: kept, paths: paths, account: account)
+        store(bytes, as: kept, paths: paths, account: account)
         return configuration
     }
 
     private static func compile(
-        _ path: String, programs: Programs
+        _ path: String, programs: ExecutableLocator
     ) throws(LaunchFailure) -> ([UInt8], WorkloadConfiguration) {
         var output: [UInt8] = []
-        let words = [try programs.own("mesh"), "config", "compile", path]
+        let words = [try programs.meshExecutable("mesh"), "config", "compile", path]
         let status = WaitStatus(raw: try Spawn.run(words, output: &output))
         guard status == .exited(code: 0) else {
             throw LaunchFailure(
@@ -60,19 +60,19 @@ enum ConfigurationCache {
     }
 
     /// Stores a compiled config in the cache. Errors are ignored, because the next launch can compile it again.
-    private static func keep(_ bytes: [UInt8], as path: String, paths: MeshPaths, account: Account) {
+    private static func store(_ bytes: [UInt8], as path: String, paths: MeshPaths, account: Account) {
         let directory = paths.cache + "/config"
         do throws(LaunchFailure) {
-            try Directories.make(paths.cache, owner: account.userID, setting: "MESH_CACHE_DIR")
-            try Directories.make(directory, owner: account.userID, setting: "MESH_CACHE_DIR")
+            try Directories.createPrivate(paths.cache, owner: account.userID, setting: "MESH_CACHE_DIR")
+            try Directories.createPrivate(directory, owner: account.userID, setting: "MESH_CACHE_DIR")
             let draft = "\(directory)/draft-\(getpid())"
             try checked(FileBytes.replace(path, with: bytes, isDurable: false, draft: draft))
-            trim(directory)
+            evictOldEntries(directory)
         } catch {}
     }
 
     /// Deletes the oldest half of the cache entries if there are too many. Every change to a config file adds an entry.
-    private static func trim(_ directory: String) {
+    private static func evictOldEntries(_ directory: String) {
         let names = FileBytes.names(in: directory)
         guard names.count > Limits.compiledFilesMaximum else { return }
         let files = names.map { name -> (time: Int, path: String) in
@@ -84,7 +84,8 @@ enum ConfigurationCache {
     }
 
     /// Prints the configuration as YAML by running `mesh config print`, then exits.
-    static func printAsYAML(_ configuration: WorkloadConfiguration, programs: Programs) throws(LaunchFailure)
+    static func printAsYAML(_ configuration: WorkloadConfiguration, programs: ExecutableLocator)
+        throws(LaunchFailure)
         -> Never
     {
         let bytes = configuration.encoded()
@@ -92,7 +93,7 @@ enum ConfigurationCache {
         try checked(write(file, bytes, bytes.count), "cannot write the configuration")
         lseek(file, 0, SEEK_SET)
         var output: [UInt8] = []
-        let words = [try programs.own("mesh"), "config", "print"]
+        let words = [try programs.meshExecutable("mesh"), "config", "print"]
         let status = WaitStatus(raw: try Spawn.run(words, input: file, output: &output))
         guard status == .exited(code: 0) else {
             throw LaunchFailure("`\(words.joined(separator: " "))` failed with \(status.text)", fix: "")

@@ -13,7 +13,7 @@ enum Directories {
             userID: account.userID, home: environment("HOME") ?? account.home,
             environment: { overrides[$0] ?? environment($0) },
             isUsable: { Directory.isPrivate($0, owner: account.userID) })
-        if SystemNode.serves(paths) { paths.domain = MeshPaths.systemDomain }
+        if SystemNode.isSelected(paths) { paths.domain = MeshPaths.systemDomain }
         return paths
     }
 
@@ -23,7 +23,7 @@ enum Directories {
     }
 
     /// Creates a directory and its parents if they are missing. Throws if other users can write to the directory.
-    static func make(
+    static func createPrivate(
         _ path: String, owner: uid_t, mode: mode_t = 0o700, setting variable: String
     ) throws(LaunchFailure) {
         do {

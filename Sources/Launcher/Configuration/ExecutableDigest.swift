@@ -14,7 +14,7 @@ enum ExecutableDigest {
 
     /// Returns the digest of `file`, or nil if it is too large or can't be read completely. An unchanged file's digest comes from
     /// the cache.
-    static func of(_ file: OpenFile, cache: String) -> [UInt8]? {
+    static func digest(_ file: OpenFile, cache: String) -> [UInt8]? {
         guard file.stamp.size <= bytesMaximum else { return nil }
         let directory = cache + "/digests"
         let stamp = file.stamp
@@ -25,8 +25,8 @@ enum ExecutableDigest {
         guard let digest = hash(file.descriptor) else { return nil }
         guard time(nil) - max(stamp.modified[0], stamp.changed[0]) >= settled else { return digest }
         do throws(LaunchFailure) {
-            try Directories.make(cache, owner: geteuid(), setting: "MESH_CACHE_DIR")
-            try Directories.make(directory, owner: geteuid(), setting: "MESH_CACHE_DIR")
+            try Directories.createPrivate(cache, owner: geteuid(), setting: "MESH_CACHE_DIR")
+            try Directories.createPrivate(directory, owner: geteuid(), setting: "MESH_CACHE_DIR")
             let draft = "\(directory)/draft-\(getpid())"
             try checked(FileBytes.replace(kept, with: digest, isDurable: false, draft: draft))
         } catch {

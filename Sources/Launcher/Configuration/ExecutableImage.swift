@@ -59,11 +59,11 @@ struct ExecutableImage {
     }
 
     /// Returns the digests of the executable and its interpreter, or nil if the executable is unreadable or too large.
-    func granted(cache: String) -> GrantedExecutable? {
-        guard let file, let digest = ExecutableDigest.of(file, cache: cache) else { return nil }
+    func certifiedDigests(cache: String) -> GrantedExecutable? {
+        guard let file, let digest = ExecutableDigest.digest(file, cache: cache) else { return nil }
         let script = interpreter.flatMap {
             ScriptInterpreter(
-                path: $0.path, digest: $0.file.flatMap { ExecutableDigest.of($0, cache: cache) })
+                path: $0.path, digest: $0.file.flatMap { ExecutableDigest.digest($0, cache: cache) })
         }
         return GrantedExecutable(digest: digest, interpreter: script)
     }
@@ -74,7 +74,7 @@ struct ExecutableImage {
     /// Whether `path` is a symlink. If so, the process should be named after the link (`sh`), not its target (`dash`).
     private var isLink: Bool {
         var status = stat()
-        return lstat(path.terminated, &status) == 0 && status.st_mode & S_IFMT == S_IFLNK
+        return lstat(path.cString, &status) == 0 && status.st_mode & S_IFMT == S_IFLNK
     }
 
     /// Executes the program in this process. Returns only on failure, with errno set.
@@ -87,7 +87,7 @@ struct ExecutableImage {
         let isAtPath = file.matches(here.descriptor, digest: granted?.digest)
         let isIntact =
             if let interpreter {
-                isAtPath && interpreter.file?.isAtItsPath(digest: granted?.interpreter?.digest) != false
+                isAtPath && interpreter.file?.isUnchangedAtPath(digest: granted?.interpreter?.digest) != false
             } else {
                 isAtPath || !file.isMovedLater && file.matches(file.descriptor, digest: granted?.digest)
             }
@@ -108,7 +108,7 @@ struct ExecutableImage {
     }
 
     private func executePath(_ arguments: CStrings, _ environment: CStrings) {
-        _ = mesh_execute(path.terminated, arguments.pointers, environment.pointers)
+        _ = mesh_execute(path.cString, arguments.pointers, environment.pointers)
     }
 }
 
@@ -148,7 +148,7 @@ struct OpenFile {
 
     /// Opens the file at `path`. Returns nil if it is unreadable or not a regular file.
     init?(_ path: SystemText) {
-        self.init(path, Glibc.open(path.terminated, O_RDONLY | O_CLOEXEC | O_NONBLOCK), isMovedLater: false)
+        self.init(path, Glibc.open(path.cString, O_RDONLY | O_CLOEXEC | O_NONBLOCK), isMovedLater: false)
     }
 
     init?(_ path: SystemText, _ descriptor: Int32, isMovedLater: Bool) {
@@ -172,7 +172,7 @@ struct OpenFile {
     /// - Parameter digest: the digest in the certificate. If nil, the contents are judged by size and mtime.
     func matches(_ other: Int32, digest: [UInt8]?) -> Bool {
         for _ in 0..<OpenFile.hashesMaximum {
-            guard let current = FileStamp(of: other), looksUnwritten(current) else { return false }
+            guard let current = FileStamp(of: other), hasUnchangedMetadata(current) else { return false }
             guard current.changed != stamp.changed, let digest else { return true }
             guard ExecutableDigest.hash(other) == digest, OpenFile.head(of: other) == head else {
                 return false
@@ -183,9 +183,9 @@ struct OpenFile {
     }
 
     /// Returns whether `path` still refers to this file, with unchanged contents.
-    func isAtItsPath(digest: [UInt8]?) -> Bool {
+    func isUnchangedAtPath(digest: [UInt8]?) -> Bool {
         var status = stat()
-        guard stat(path.terminated, &status) == 0, looksUnwritten(FileStamp(status)) else { return false }
+        guard stat(path.cString, &status) == 0, hasUnchangedMetadata(FileStamp(status)) else { return false }
         // Avoid opening the file if its ctime is unchanged, because the workload's user may have execute but not read permission.
         if FileStamp(status).changed == stamp.changed { return true }
         guard let here = OpenFile(path) else { return false }
@@ -193,7 +193,7 @@ struct OpenFile {
         return matches(here.descriptor, digest: digest)
     }
 
-    private func looksUnwritten(_ other: FileStamp) -> Bool {
+    private func hasUnchangedMetadata(_ other: FileStamp) -> Bool {
         stamp.size == other.size && stamp.modified == other.modified
             && (isMovedLater || stamp.device == other.device && stamp.inode == other.inode)
     }

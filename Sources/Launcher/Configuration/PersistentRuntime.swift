@@ -10,16 +10,17 @@ import Workloads
 
 enum PersistentRuntime {
     /// Sets up the persistent runtime directory if possible. Otherwise the login session's runtime directory stays in use.
-    static func choose(for account: Account) {
+    static func setUp(for account: Account) {
         guard account.userID != 0, Directories.environment("MESH_RUNTIME_DIR") == nil else { return }
         let session = Directories.paths(for: account)
         let lasting = Directories.paths(for: account, overrides: ["MESH_RUNTIME_DIR": session.state + "/run"])
         // Keep the login session's runtime directory if workloads or a node are already running in it.
         guard session.runtime != lasting.runtime, FileBytes.names(in: session.instancesDirectory).isEmpty,
-            Directories.isLink(session.nodeDirectory) || NodeStart.answering(session.topicsSocket) == nil
+            Directories.isLink(session.nodeDirectory) || NodeStart.listenerPID(session.topicsSocket) == nil
         else { return }
         func make(_ directory: String) -> Bool {
-            (try? Directories.make(directory, owner: account.userID, setting: "MESH_STATE_DIR")) != nil
+            (try? Directories.createPrivate(directory, owner: account.userID, setting: "MESH_STATE_DIR"))
+                != nil
         }
         guard make(lasting.state), isLocal(lasting.state),
             [lasting.runtime, lasting.instancesDirectory, lasting.runnerDirectory, session.runtime]

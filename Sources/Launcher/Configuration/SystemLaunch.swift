@@ -16,7 +16,7 @@ enum SystemLaunch {
     ///   - system: root's directories.
     ///   - isDry: if true, no directories are created and the issuer isn't contacted.
     /// - Returns: the user's account and directories.
-    static func become(
+    static func switchToUser(
         _ name: String, workload: WorkloadName, executable: GrantedExecutable?, system: MeshPaths,
         isDry: Bool
     ) throws(LaunchFailure) -> (Account, MeshPaths) {
@@ -25,20 +25,20 @@ enum SystemLaunch {
         let runtime = "\(system.runtime)/user/\(account.userID)"
         let state = "\(system.state)/user/\(account.userID)"
         if !isDry {
-            try give(account, below: system.runtime, "MESH_RUNTIME_DIR")
-            try give(account, below: system.state, "MESH_STATE_DIR")
-            try join(
+            try createUserDirectory(account, below: system.runtime, "MESH_RUNTIME_DIR")
+            try createUserDirectory(account, below: system.state, "MESH_STATE_DIR")
+            try linkToSystemNode(
                 system, runtime,
                 IssuerGrant(userID: account.userID, workload: workload, executable: executable))
         }
-        try account.become()
+        try account.switchToUser()
         let paths = Directories.paths(
             for: account, overrides: ["MESH_RUNTIME_DIR": runtime, "MESH_STATE_DIR": state])
         return (account, paths)
     }
 
     /// Links the user's runtime directory to root's node, and authorizes the user to run this workload.
-    private static func join(
+    private static func linkToSystemNode(
         _ system: MeshPaths, _ runtime: String, _ grant: IssuerGrant
     ) throws(LaunchFailure) {
         let node = runtime + "/node"
@@ -51,13 +51,13 @@ enum SystemLaunch {
     }
 
     /// Creates the directory `top/user/UID`, owned by `account`, and lets the account traverse root's directories above it.
-    private static func give(
+    private static func createUserDirectory(
         _ account: Account, below top: String, _ variable: String
     ) throws(LaunchFailure) {
-        if !mayBePassed(top) {
+        if !isTraversable(top) {
             try checked(chmod(top, 0o711), "cannot give \(account.name) access to \(top)")
         }
-        try Directories.make(top + "/user", owner: 0, mode: 0o711, setting: variable)
+        try Directories.createPrivate(top + "/user", owner: 0, mode: 0o711, setting: variable)
         let own = "\(top)/user/\(account.userID)"
         guard !Directories.exists(own) else { return }
         // Create it under a temporary name, so that a concurrent launch never sees the directory with the wrong owner.
@@ -71,7 +71,7 @@ enum SystemLaunch {
         }
     }
 
-    private static func mayBePassed(_ directory: String) -> Bool {
+    private static func isTraversable(_ directory: String) -> Bool {
         var status = stat()
         return stat(directory, &status) == 0 && status.st_mode & 0o011 == 0o011
     }
@@ -122,7 +122,7 @@ enum IssuerConnection {
             if Socket.connect(socket, to: path) == 0 { return socket }
             guard errno == ENOENT || errno == ECONNREFUSED else { break }
             usleep(2_000)
-            try NodeStart.again(attempt, paths)
+            try NodeStart.retryStartIfDue(attempt, paths)
         }
         let failure = LaunchFailure(
             "cannot connect to the issuer at \(path): \(errorText(errno))", fix: "see the node's log")

@@ -9,14 +9,14 @@ import Workloads
 
 enum SystemNode {
     /// Returns whether the node directory in `paths` resolves to that of the system-wide node.
-    static func serves(_ paths: MeshPaths) -> Bool {
+    static func isSelected(_ paths: MeshPaths) -> Bool {
         SharedDirectory.isNonRootDirectory(MeshPaths.systemNodeDirectory, by: paths.nodeDirectory)
     }
 
     /// Points a non-root user's launches at the system-wide node, or back at the user's own node if there is none.
     ///
     /// - Returns: the paths to use from now on.
-    static func meet(_ own: MeshPaths, _ account: Account) throws(LaunchFailure) -> MeshPaths {
+    static func selectNode(_ own: MeshPaths, _ account: Account) throws(LaunchFailure) -> MeshPaths {
         // Explicitly configured directories form a separate mesh installation, which doesn't use the system-wide node.
         guard account.userID != 0, Directories.environment("MESH_RUNTIME_DIR") == nil,
             Directories.environment("MESH_STATE_DIR") == nil
@@ -25,10 +25,10 @@ enum SystemNode {
         var status = stat()
         let isThere = lstat(directory, &status) == 0
         let isLink = isThere && status.st_mode & S_IFMT == S_IFLNK
-        if isOpen {
+        if isEnabled {
             if !isLink {
                 // Keep the user's own node if it is running, because running workloads have identities from the user's own domain.
-                if isThere, NodeStart.answering(own.topicsSocket) != nil { return own }
+                if isThere, NodeStart.listenerPID(own.topicsSocket) != nil { return own }
                 _ = try? removeTree(directory)
                 symlink(MeshPaths.systemNodeDirectory, directory)
             }
@@ -40,7 +40,7 @@ enum SystemNode {
     }
 
     /// Whether root has enabled the system-wide node. The proof is a non-root directory inside one that only root can write to.
-    private static var isOpen: Bool {
+    private static var isEnabled: Bool {
         var above = stat()
         var directory = stat()
         return lstat(MeshPaths.systemRuntime, &above) == 0 && above.st_uid == 0 && above.st_mode & 0o022 == 0
@@ -50,7 +50,7 @@ enum SystemNode {
 
     private static func waitForAnswer(_ paths: MeshPaths) throws(LaunchFailure) {
         for _ in 0..<timeoutMilliseconds / 10 {
-            if NodeStart.answering(paths.topicsSocket) != nil { return }
+            if NodeStart.listenerPID(paths.topicsSocket) != nil { return }
             usleep(10_000)
         }
         throw LaunchFailure(

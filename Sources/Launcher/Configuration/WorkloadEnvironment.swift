@@ -21,14 +21,14 @@ package struct WorkloadEnvironment: Equatable, Sendable {
         unset(LeaseFile.variableName)
         unset(ExitNotice.variableName)
         unset([Mount].variableName)
-        keepProxiesOut()
+        excludeMeshFromProxies()
     }
 
     /// Adds `.mesh` to `no_proxy` and `NO_PROXY` if a proxy is set, because the host's proxy can't resolve mesh names. Both
     /// variables are set because most programs read only one.
-    private mutating func keepProxiesOut() {
+    private mutating func excludeMeshFromProxies() {
         let proxies = ["http_proxy", "https_proxy", "all_proxy", "ftp_proxy"]
-        guard proxies.contains(where: { has($0) || has($0.uppercased()) }) else { return }
+        guard proxies.contains(where: { isSet($0) || isSet($0.uppercased()) }) else { return }
         let spellings = ["no_proxy", "NO_PROXY"]
         let values = spellings.map { value($0) }
         for (index, name) in spellings.enumerated() {
@@ -40,7 +40,7 @@ package struct WorkloadEnvironment: Equatable, Sendable {
         }
     }
 
-    private func has(_ name: String) -> Bool { value(name)?.isEmpty == false }
+    private func isSet(_ name: String) -> Bool { value(name)?.isEmpty == false }
 
     /// Sets `NAME=value`, replacing the name's earlier value.
     package mutating func set(_ variable: SystemText) {

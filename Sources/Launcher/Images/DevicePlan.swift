@@ -13,7 +13,7 @@ struct DevicePlan {
     /// dialout. The user namespace can inherit such a group but can't map it.
     private(set) var keepsGroups = false
 
-    init(_ settings: ImageSettings, programs: Programs) throws(LaunchFailure) {
+    init(_ settings: ImageSettings, programs: ExecutableLocator) throws(LaunchFailure) {
         var names: [String] = []
         for device in settings.devices {
             guard case .path(let path, let target, let permissions) = device else {
@@ -30,13 +30,13 @@ struct DevicePlan {
         // Compose files' devices arrive as volumes, so that hosts running earlier releases understand them.
         for volume in settings.volumes {
             guard case .path(let path) = volume.source, Device.isHardware(path) else { continue }
-            noteGroups(of: try DevicePlan.find(path).path)
+            recordGroups(of: try DevicePlan.find(path).path)
         }
         if !names.isEmpty { try add(described: names, programs) }
     }
 
     /// Adds the variables from the CDI (Container Device Interface) files. They override the image's, but not the workload's `own`.
-    func extend(_ variables: inout WorkloadEnvironment, under own: [String]) {
+    func addVariables(_ variables: inout WorkloadEnvironment, under own: [String]) {
         for variable in edits.environment {
             let name = variable.prefix { $0 != "=" } + "="
             if !own.contains(where: { $0.hasPrefix(name) }) { variables.set(SystemText(variable)) }
@@ -52,9 +52,11 @@ struct DevicePlan {
         variables.set(SystemText(Array("LD_LIBRARY_PATH=".utf8) + path))
     }
 
-    private mutating func add(described names: [String], _ programs: Programs) throws(LaunchFailure) {
+    private mutating func add(described names: [String], _ programs: ExecutableLocator) throws(LaunchFailure)
+    {
         var output: [UInt8] = []
-        _ = try Spawn.run([try programs.own("mesh"), DeviceEdits.subcommand] + names, output: &output)
+        _ = try Spawn.run(
+            [try programs.meshExecutable("mesh"), DeviceEdits.subcommand] + names, output: &output)
         guard let edits = DeviceEdits(canonical: output) else {
             throw LaunchFailure("cannot read the CDI files", fix: "install all mesh executables together")
         }
@@ -64,7 +66,7 @@ struct DevicePlan {
         if geteuid() == 0 { groups += edits.groups }
         for node in edits.nodes { try add(node: node) }
         for mount in edits.readOnlyMounts + edits.writableMounts {
-            guard let (path, _) = MaskPlan.look(mount.source) else {
+            guard let (path, _) = MaskPlan.realPathAndKind(mount.source) else {
                 throw LaunchFailure(
                     "\(mount.source) does not exist, but "
                         + "the CDI file for \(names.joined(separator: ", ")) lists it",
@@ -88,7 +90,7 @@ struct DevicePlan {
                 }
                     ?? "add a udev rule that assigns the device to one of your groups")
         }
-        noteGroups(of: path)
+        recordGroups(of: path)
         add(path, at: node.target, isReadOnly: false)
     }
 
@@ -98,10 +100,10 @@ struct DevicePlan {
     }
 
     /// Records the group that owns a device, or each device in a directory such as /dev/dri or /dev/bus/usb.
-    private mutating func noteGroups(of path: String, depth: Int = 0) {
+    private mutating func recordGroups(of path: String, depth: Int = 0) {
         guard let group = DevicePlan.group(ofDevice: path) else {
             guard depth < 2 else { return }
-            for name in FileBytes.names(in: path) { noteGroups(of: "\(path)/\(name)", depth: depth + 1) }
+            for name in FileBytes.names(in: path) { recordGroups(of: "\(path)/\(name)", depth: depth + 1) }
             return
         }
         guard group != 0, !groups.contains(group) else { return }
@@ -121,7 +123,7 @@ struct DevicePlan {
     }
 
     private static func find(_ path: String) throws(LaunchFailure) -> (path: String, kind: MaskPlan.Kind) {
-        guard let found = MaskPlan.look(path) else {
+        guard let found = MaskPlan.realPathAndKind(path) else {
             throw LaunchFailure(
                 "the device \(path) does not exist", fix: "attach it, or remove it from the config")
         }

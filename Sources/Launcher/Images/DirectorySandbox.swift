@@ -27,7 +27,7 @@ struct DirectorySandbox {
             try checked(mesh_bound_capabilities(~(1 << 27)), "cannot drop CAP_MKNOD")
         }
         guard let directory else { return }
-        guard let real = realpath(directory.terminated, nil) else {
+        guard let real = realpath(directory.cString, nil) else {
             throw LaunchFailure("cannot find \(directory): \(errorText(errno))", fix: "create the directory")
         }
         defer { free(real) }
@@ -36,7 +36,7 @@ struct DirectorySandbox {
             "unpacking files requires mount namespaces; run `mesh check` for details"
         }
         try checked(mesh_unshare(Int32(MESH_NEW_MOUNTS)), "cannot create a mount namespace", fix: needs)
-        try MountSetup.isolate()
+        try MountSetup.makeMountsPrivate()
         let own = try checked(mesh_open_tree(path, 1), "cannot bind-mount \(path)", fix: needs)
         let root = try checked(
             open("/", Int32(MESH_PLACE_ONLY) | O_DIRECTORY | O_CLOEXEC),

@@ -16,22 +16,24 @@ struct DockerSocket {
     private let start: ChildProcess
     private var server: pid_t?
 
-    static func place(in directory: String) -> String { directory + "/api.sock" }
+    static func socketPath(in directory: String) -> String { directory + "/api.sock" }
 
     /// Starts listening on the socket. Returns nil if none of the workload's programs uses the Docker socket.
     init?(_ plan: LaunchPlan) throws(LaunchFailure) {
         guard plan.configuration.hasDockerSocket else { return nil }
-        let path = DockerSocket.place(in: plan.instanceDirectory)
+        let path = DockerSocket.socketPath(in: plan.instanceDirectory)
         listener = try UnixAddress.listen(at: path, .stream)
         // Allow every user in the image to connect. The parent directory's permissions keep the host's users out.
         try checked(chmod(path, 0o666), "cannot give the image's users access to \(path)")
         var start = ChildProcess(
             [
-                try Programs.beside().own("mesh"), DockerName.serverSubcommand,
+                try ExecutableLocator.forCurrentExecutable().meshExecutable("mesh"),
+                DockerName.serverSubcommand,
                 plan.configuration.workload.namespace, plan.instanceDirectory,
             ], descriptors: [.copy(listener, to: 0), .null(1), .null(2)])
         start.variables =
-            OwnEnvironment.directories(plan.paths) + OwnEnvironment.further + [
+            MeshProcessEnvironment.directoryVariables(plan.paths) + MeshProcessEnvironment.additionalVariables
+            + [
                 "PATH=/usr/local/bin:/usr/bin:/bin"
             ]
         start.group = .ownSession
@@ -40,7 +42,7 @@ struct DockerSocket {
     }
 
     /// The descriptor to poll: call `startServer` when it is readable. The value is -1 while the server is running.
-    var watched: Int32 { server == nil ? listener : -1 }
+    var descriptorToPoll: Int32 { server == nil ? listener : -1 }
 
     mutating func startServer() {
         server = start.spawn()
@@ -48,16 +50,16 @@ struct DockerSocket {
     }
 
     /// Handles the exit of `child`, and returns whether it was the API server.
-    mutating func reaped(_ child: pid_t, status: Int32) -> Bool {
+    mutating func handleChildExit(_ child: pid_t, status: Int32) -> Bool {
         guard child == server else { return false }
-        end()
+        stopServer()
         server = nil
         if status != 0 { dropClients() }
         return true
     }
 
     /// Sends SIGTERM to the server's process group.
-    func end() { if let server { kill(-server, SIGTERM) } }
+    func stopServer() { if let server { kill(-server, SIGTERM) } }
 
     /// Closes all pending connections, so that a failing server is restarted only for a new client rather than in a loop.
     private func dropClients() {

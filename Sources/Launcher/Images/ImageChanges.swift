@@ -34,7 +34,7 @@ struct ImageChanges {
     var scratch: String { directory + "/scratch" }
 
     /// The path relative to the images directory, for the overlay's options.
-    var inImages: String { String(directory.dropFirst(images.count + 1)) }
+    var relativePath: String { String(directory.dropFirst(images.count + 1)) }
 
     func volume(at target: String) -> String {
         MeshPaths.imageVolume(at: target, in: directory)
@@ -64,20 +64,20 @@ struct ImageChanges {
         keptOf program: String, beside first: ImageChanges, over base: String
     ) throws(LaunchFailure) {
         self.init(of: program, beside: first)
-        try make()
+        try createDirectory()
         guard try lock() else {
             throw LaunchFailure(
                 "\(directory) is in use by another instance of this workload",
                 fix: "try again after it has exited")
         }
-        try begin(over: base)
+        try prepareOverlay(over: base)
     }
 
     /// Creates an additional program's directories, unless they are persistent. Call this after the first program's directories exist.
-    func startBeside() throws(LaunchFailure) {
+    func prepareForExtraProgram() throws(LaunchFailure) {
         guard !isKept else { return }
-        try make()
-        try begin(over: "")
+        try createDirectory()
+        try prepareOverlay(over: "")
     }
 
     /// Creates and locks the directories of a plain launch. Does nothing for a managed workload, whose directories already exist.
@@ -88,13 +88,13 @@ struct ImageChanges {
         let gate = open(images + "/changes/run", O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         defer { if gate >= 0 { close(gate) } }
         flock(gate, LOCK_EX)
-        try make()
+        try createDirectory()
         guard try lock() else {
             throw LaunchFailure(
                 "\(directory) is in use by another instance of this workload",
                 fix: "try again after it has exited")
         }
-        try begin(over: "")
+        try prepareOverlay(over: "")
     }
 
     /// Opens and locks a managed workload's persistent changes, using the first instance number that isn't running.
@@ -106,13 +106,13 @@ struct ImageChanges {
             self.init(
                 directory: "\(paths.managedChangesDirectory(workload))/\(number)", isKept: true,
                 images: paths.imagesDirectory)
-            try make()
+            try createDirectory()
             let gate: Int32 = try waitForTransfers()
             defer { close(gate) }
             if try lock() { break }
             number += 1
         }
-        try begin(over: base)
+        try prepareOverlay(over: base)
     }
 
     /// Opens the changes of a stopped instance for `mesh cp`. Throws instead of discarding them if `base` has changed.
@@ -121,7 +121,7 @@ struct ImageChanges {
         self.init(
             directory: "\(paths.managedChangesDirectory(workload))/\(number)", isKept: true,
             images: paths.imagesDirectory)
-        try make()
+        try createDirectory()
         _ = try waitForTransfers()
         guard try lock() else {
             throw LaunchFailure("\(workload) is starting or stopping", fix: "try again")
@@ -131,7 +131,7 @@ struct ImageChanges {
                 "the image or the volumes of \(workload) have changed since it last ran",
                 fix: "start the workload first")
         }
-        try begin(over: base)
+        try prepareOverlay(over: base)
     }
 
     /// Waits for any running `mesh cp`, and returns a descriptor that blocks further transfers while it is open.
@@ -149,8 +149,8 @@ struct ImageChanges {
         self.images = images
     }
 
-    private func make() throws(LaunchFailure) {
-        try ImageChanges.makeDirectories(images, inImages.split(separator: "/").map(String.init))
+    private func createDirectory() throws(LaunchFailure) {
+        try ImageChanges.makeDirectories(images, relativePath.split(separator: "/").map(String.init))
     }
 
     /// Creates the nested directories `parts` under `top`.
@@ -158,7 +158,7 @@ struct ImageChanges {
         var path = top
         for part in parts {
             path += "/\(part)"
-            try Directories.make(path, owner: geteuid(), setting: "MESH_STATE_DIR")
+            try Directories.createPrivate(path, owner: geteuid(), setting: "MESH_STATE_DIR")
         }
     }
 
@@ -176,10 +176,10 @@ struct ImageChanges {
     /// Releases the lock, so that the next launch can use the changes. Call this after all of the workload's processes have exited.
     func unlock() { if let file = held.file.take() { close(file) } }
 
-    private func begin(over base: String) throws(LaunchFailure) {
+    private func prepareOverlay(over base: String) throws(LaunchFailure) {
         let known = FileBytes.text(directory + "/base")
         if known != base {
-            // Only rename the old directories; `finish` deletes them, because this process may lack permission for their files.
+            // Only rename the old directories; `removeObsolete` deletes them, because this process may lack permission for their files.
             for part in [upper, work] where Directories.exists(part) {
                 let gone = "\(part).gone-\(getpid())"
                 try checked(rename(part, gone), "cannot rename \(part) for removal")
@@ -208,7 +208,7 @@ struct ImageChanges {
     /// Renames the scratch directories for later deletion if they belong to another version of the workload.
     ///
     /// - Parameter base: identifies the current version; nil if it has no scratch directories.
-    func renewScratch(over base: String?) throws(LaunchFailure) {
+    func discardStaleScratch(over base: String?) throws(LaunchFailure) {
         guard base != FileBytes.text(scratch + "-base") else { return }
         if Directories.exists(scratch) {
             try checked(
@@ -226,7 +226,7 @@ struct ImageChanges {
     /// Deletes obsolete changes, both of this launch and of launches that were killed.
     ///
     /// - Parameter namespace: the outer user namespace (A), or nil if it hasn't been created.
-    func finish(in namespace: Int32?) {
+    func removeObsolete(in namespace: Int32?) {
         var over = isKept ? [] : [directory]
         if isKept {
             let programs = FileBytes.names(in: directory + "/programs").map { "\(directory)/programs/\($0)" }

@@ -21,7 +21,7 @@ struct ImageMounts {
 
     private var plan: LaunchPlan { mounts.plan }
 
-    private struct Held {
+    private struct DetachedMount {
         let tree: Int32
         let target: String
         /// The masks to apply, if the mount is a host directory that contains paths hidden from the workload.
@@ -32,23 +32,23 @@ struct ImageMounts {
 
     func apply() throws(LaunchFailure) {
         umask(0o022)
-        let root = try mountFiles()
-        var held = try holdNames()
-        var volumes = try holdKept(root)
+        let root = try mountOverlay()
+        var held = try cloneNameFiles()
+        var volumes = try cloneManagedVolumes(root)
         let devices = try ImageMounts.devices.map { (name) throws(LaunchFailure) in
-            try hold("/dev/\(name)", at: name)
+            try cloneMount("/dev/\(name)", at: name)
         }
-        let processes = try hold("/proc", at: "/proc", isRecursive: true)
-        let system = mounts.hasOwnDevices ? try hold("/sys", at: "/sys") : nil
+        let processes = try cloneMount("/proc", at: "/proc", isRecursive: true)
+        let system = mounts.hasOwnDevices ? try cloneMount("/sys", at: "/sys") : nil
         for socket in image.sockets {
-            held.append(try holdOfHost(MaskPlan.resolved(socket), at: socket, access: .writable))
+            held.append(try cloneHostMount(MaskPlan.resolved(socket), at: socket, access: .writable))
         }
         for volume in image.volumes {
             guard case .host(let path) = volume.source else { continue }
             // Resolve symlinks only if no workload could have created them.
             let real: String = volume.isNested ? path : MaskPlan.resolved(path)
-            try ImagePlan.refuse(hidden: real, plan.masks)
-            volumes[volume.target] = try holdOfHost(
+            try ImagePlan.rejectVolume(hidden: real, plan.masks)
+            volumes[volume.target] = try cloneHostMount(
                 real, at: volume.target,
                 access: volume.isReadOnly ? .readOnly : volume.followsHost ? .following : .writable)
         }
@@ -63,7 +63,7 @@ struct ImageMounts {
         symlink("/proc/mounts", "/etc/mtab")
         // Volumes are sorted so that nested mount points come after their parents.
         for volume in image.volumes {
-            if let tree = volumes[volume.target] { try attach(tree) } else { try mountMemory(volume) }
+            if let tree = volumes[volume.target] { try attach(tree) } else { try mountTmpfs(volume) }
         }
         for link in image.devices.edits.links { try makeLink(link) }
         try makeDirectory(image.program.directory)
@@ -71,7 +71,7 @@ struct ImageMounts {
     }
 
     /// Gives the workload its own UTS, IPC and (if possible) cgroup namespaces, and sets its hostname.
-    static func takeNames(of image: ImagePlan) throws(LaunchFailure) {
+    static func isolateHostNameAndIPC(of image: ImagePlan) throws(LaunchFailure) {
         try checked(
             mesh_unshare(Int32(MESH_NEW_HOST_NAME | MESH_NEW_IPC)),
             "cannot create the UTS and IPC namespaces")
@@ -84,11 +84,11 @@ struct ImageMounts {
     // MARK: Before pivot_root
 
     /// Mounts the image's overlay file system, and returns a descriptor for its root.
-    private func mountFiles() throws(LaunchFailure) -> Int32 {
+    private func mountOverlay() throws(LaunchFailure) -> Int32 {
         let location = plan.instanceDirectory + "/" + InstanceDirectory.rootName
         // Use short relative paths, so that nothing in the mount options needs escaping.
         try checked(chdir(plan.paths.imagesDirectory), "cannot enter \(plan.paths.imagesDirectory)")
-        let changes = image.changes.inImages
+        let changes = image.changes.relativePath
         // Temporary changes are mounted `volatile`, because they needn't be synced to disk.
         let options =
             "lowerdir=trees/\(image.stored.treeName),upperdir=\(changes)/upper,workdir=\(changes)/work,userxattr"
@@ -110,10 +110,10 @@ struct ImageMounts {
     /// - Parameters:
     ///   - followsLinks: if false, a symlink that a workload has created since the path was checked causes an error.
     ///   - followsHost: whether later mounts on the host propagate into the clone.
-    private func hold(
+    private func cloneMount(
         _ source: String, at target: String, isReadOnly: Bool = false, isRecursive: Bool = false,
         followsLinks: Bool = true, followsHost: Bool = false
-    ) throws(LaunchFailure) -> Held {
+    ) throws(LaunchFailure) -> DetachedMount {
         let depth: Int32 = isRecursive ? 1 : 0
         let tree: Int32 = try checked(
             followsLinks ? mesh_open_tree(source, depth) : mesh_open_tree_without_links(source, depth),
@@ -124,39 +124,41 @@ struct ImageMounts {
             }
         }
         if isReadOnly { try checked(mesh_make_read_only(tree, 1), "cannot make \(source) read-only") }
-        return Held(tree: tree, target: target)
+        return DetachedMount(tree: tree, target: target)
     }
 
     /// Clones a host path as a detached mount, and prepares its masks if needed. `source` must contain no symlinks.
-    private func holdOfHost(_ source: String, at target: String, access: MaskedTree.Access)
-        throws(LaunchFailure) -> Held
+    private func cloneHostMount(_ source: String, at target: String, access: MaskedTree.Access)
+        throws(LaunchFailure) -> DetachedMount
     {
         let isProtected: Bool = plan.masks.binds.contains { $0.target == source && $0.isReadOnly }
-        var held = try hold(
+        var held = try cloneMount(
             source, at: target, isReadOnly: access == .readOnly || isProtected, isRecursive: true,
             followsLinks: false, followsHost: access == .following && !isProtected)
-        if plan.masks.concerns(source) { held.masked = try mounts.prepareTree(of: source, access: access) }
+        if plan.masks.containsProtectedPaths(source) {
+            held.masked = try mounts.prepareTree(of: source, access: access)
+        }
         return held
     }
 
-    private func holdNames() throws(LaunchFailure) -> [Held] {
-        var held: [Held] = []
+    private func cloneNameFiles() throws(LaunchFailure) -> [DetachedMount] {
+        var held: [DetachedMount] = []
         for (name, target) in [
             ("resolv.conf", "/etc/resolv.conf"), ("hosts", "/etc/hosts"),
             (InstanceDirectory.hostNameName, "/etc/hostname"),
-        ] { held.append(try hold("\(plan.instanceDirectory)/\(name)", at: target)) }
+        ] { held.append(try cloneMount("\(plan.instanceDirectory)/\(name)", at: target)) }
         return held
     }
 
     /// Returns detached mounts of the volumes that are stored in mesh's own directories, keyed by mount point.
-    private func holdKept(_ root: Int32) throws(LaunchFailure) -> [String: Held] {
-        var held: [String: Held] = [:]
+    private func cloneManagedVolumes(_ root: Int32) throws(LaunchFailure) -> [String: DetachedMount] {
+        var held: [String: DetachedMount] = [:]
         for volume in image.volumes {
             guard case .kept(let directory) = volume.source else { continue }
-            if volume.isScratch { try VolumeFilling.makeEmpty(directory) }
+            if volume.isScratch { try VolumeSeeding.createWorldWritable(directory) }
             // Don't populate a nested volume from the image: it is a bind mount, and a symlink could redirect the files anywhere.
-            if !volume.isNested { try VolumeFilling.fill(directory, from: root, at: volume.target) }
-            let volumeHeld = try hold(
+            if !volume.isNested { try VolumeSeeding.fill(directory, from: root, at: volume.target) }
+            let volumeHeld = try cloneMount(
                 directory, at: volume.target, isReadOnly: volume.isReadOnly, followsLinks: !volume.isNested)
             // Set nodev, as for images, because a volume that root has restored or populated manually may contain device nodes.
             try checked(mesh_forbid_devices(volumeHeld.tree), "cannot set nodev on \(directory)")
@@ -167,10 +169,14 @@ struct ImageMounts {
 
     // MARK: After pivot_root
 
-    private func attach(_ held: Held) throws(LaunchFailure) {
+    private func attach(_ held: DetachedMount) throws(LaunchFailure) {
         let isDirectory = MountSetup.isDirectory(held.tree)
         var target = held.target
-        if isDirectory { try makeDirectory(target) } else { target = try MountSetup.place(for: target) }
+        if isDirectory {
+            try makeDirectory(target)
+        } else {
+            target = try MountSetup.fileMountPoint(for: target)
+        }
         try checked(mesh_move_mount(held.tree, target), "cannot mount over \(target) in the image") {
             code in
             code == ENOTDIR
@@ -185,7 +191,9 @@ struct ImageMounts {
     private func makeLink(_ link: DeviceEdits.Mount) throws(LaunchFailure) {
         let directory = "/" + link.target.split(separator: "/").dropLast().joined(separator: "/")
         // Don't create links inside volumes, because their files belong to the host.
-        guard !image.volumes.contains(where: { MaskPlan.holds($0.target, link.target) }) else { return }
+        guard !image.volumes.contains(where: { MaskPlan.containsPath($0.target, link.target) }) else {
+            return
+        }
         try makeDirectory(directory)
         unlink(link.target)
         try checked(symlink(link.source, link.target), "cannot create the link \(link.target) in the image")
@@ -211,7 +219,7 @@ struct ImageMounts {
         _ = mount("cgroup2", "/sys/fs/cgroup", "cgroup2", flags, nil)
     }
 
-    private func mountDevices(_ devices: [Held]) throws(LaunchFailure) {
+    private func mountDevices(_ devices: [DetachedMount]) throws(LaunchFailure) {
         func mounted(_ result: Int32, _ what: String) throws(LaunchFailure) {
             try checked(result, "cannot mount \(what) in the image")
         }
@@ -241,10 +249,10 @@ struct ImageMounts {
         ] { symlink(target, "/dev/" + link) }
     }
 
-    private func mountMemory(_ volume: MountedVolume) throws(LaunchFailure) {
+    private func mountTmpfs(_ volume: MountedVolume) throws(LaunchFailure) {
         guard case .memory(let size) = volume.source else { return }
         try makeDirectory(volume.target)
-        try MountSetup.mountMemory(at: volume.target, bytes: size, isReadOnly: volume.isReadOnly)
+        try MountSetup.mountTmpfs(at: volume.target, bytes: size, isReadOnly: volume.isReadOnly)
     }
 
     private func makeReadOnly() throws(LaunchFailure) {

@@ -7,7 +7,7 @@ struct ImagePlan {
     @Boxed private(set) var stored: StoredImage
     let program: ImageProgram
     let hostName: String
-    var rights: ImageRights
+    var rights: ImageCredentials
     let isReadOnly: Bool
     let changes: ImageChanges
     let volumes: [MountedVolume]
@@ -27,17 +27,17 @@ struct ImagePlan {
 
     func environment(hasState: Bool) -> [SystemText] {
         var variables = WorkloadEnvironment(program.environment.map { SystemText($0) })
-        devices.extend(&variables, under: ownVariables)
+        devices.addVariables(&variables, under: ownVariables)
         devices.addLibraries(to: &variables)
         variables.prepare(hasState: hasState, notifySocket: nil)
         return variables.variables
     }
 
-    func refuseHiddenVolumes(_ masks: MaskPlan) throws(LaunchFailure) {
-        for case .host(let path) in volumes.map(\.source) { try ImagePlan.refuse(hidden: path, masks) }
+    func rejectHiddenVolumes(_ masks: MaskPlan) throws(LaunchFailure) {
+        for case .host(let path) in volumes.map(\.source) { try ImagePlan.rejectVolume(hidden: path, masks) }
     }
 
-    static func refuse(hidden path: String, _ masks: MaskPlan) throws(LaunchFailure) {
+    static func rejectVolume(hidden path: String, _ masks: MaskPlan) throws(LaunchFailure) {
         guard masks.hides(path), !masks.binds.contains(where: { $0.target == path }) else { return }
         throw LaunchFailure(
             "cannot mount \(path) as a volume: it would bypass the sidecar or expose mesh's files",
@@ -67,7 +67,7 @@ struct MountedVolume: Equatable {
     var followsHost: Bool = false
 
     /// The host path of the volume's files, or nil for a tmpfs.
-    var place: String? {
+    var hostPath: String? {
         switch source {
         case .kept(let directory): directory
         case .host(let path): path

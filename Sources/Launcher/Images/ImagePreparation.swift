@@ -10,7 +10,7 @@ struct ImagePreparation {
     @Boxed var configuration: WorkloadConfiguration
     let paths: MeshPaths
     let account: Account
-    let programs: Programs
+    let programs: ExecutableLocator
     let instance: InstanceID
     let hostName: String
     /// Whether changes to the image's files are preserved for the next start.
@@ -23,11 +23,11 @@ struct ImagePreparation {
     /// In a workload of several programs: this program's name, and the first program's changes.
     var part: (name: String, first: ImageChanges)?
 
-    private var transfer: FileTransfer? { keepsChanges ? FileTransfer.ofLaunch : nil }
+    private var transfer: FileTransfer? { keepsChanges ? FileTransfer.fromEnvironment : nil }
 
-    struct Prepared {
+    struct PreparedImage {
         @Boxed private(set) var image: ImagePlan
-        let identity: IdentityPlan
+        let identity: IDMappingPlan
         let executable: ExecutableImage
         let command: [SystemText]
     }
@@ -35,11 +35,11 @@ struct ImagePreparation {
     /// Finds or pulls the image, and plans its volumes, user and command.
     ///
     /// - Parameter given: the command from the command line or the configuration; may be empty.
-    func prepare(_ given: [SystemText]) throws(LaunchFailure) -> Prepared {
+    func prepare(_ given: [SystemText]) throws(LaunchFailure) -> PreparedImage {
         let settings = configuration.image
-        let (stored, lock) = try find()
+        let (stored, lock) = try findOrPullImage()
         let devices = try DevicePlan(settings, programs: programs)
-        let changes = try changes(stored)
+        let changes = try openChanges(stored)
         let declared = try declaredVolumes(beside: part?.first ?? changes)
         let volumes =
             declared + devices.volumes.filter { new in !declared.contains { $0.target == new.target } }
@@ -52,7 +52,7 @@ struct ImagePreparation {
         let all = (volumes + own).sorted { $0.target.utf8.count < $1.target.utf8.count }
         let tree = try ImageTree(image: paths.imageTree(stored), changes: changes.upper, volumes: all)
         defer { tree.closeAll() }
-        let user = try user(stored, tree)
+        let user = try resolveUser(stored, tree)
         let program = ImageProgram(
             stored, settings, command: given.map(\.description), hostName: hostName, home: user.home,
             terminal: Directories.environment("TERM"))
@@ -65,13 +65,13 @@ struct ImagePreparation {
         }
         let word =
             command.first ?? SystemText(configuration.programs.lazy.compactMap(\.command.first).first ?? "/")
-        let identity = try IdentityPlan.ofImage(account, user: user, hasOneOwner: stored.hasOneOwner)
+        let identity = try IDMappingPlan.forImage(account, user: user, hasOneOwner: stored.hasOneOwner)
         // Include the primary group in the supplementary groups, as login does. Otherwise a setgid program could drop it.
         let groups: [UInt32] = [user.groupID] + (user.groups + devices.groups).filter { $0 != user.groupID }
-        let rights = ImageRights(
+        let rights = ImageCredentials(
             user: user, capabilities: settings.capabilityBits, isAlone: identity.writer == .anybody,
             groups: devices.keepsGroups ? nil : groups)
-        return Prepared(
+        return PreparedImage(
             image: ImagePlan(
                 stored: stored, program: program, hostName: hostName, rights: rights,
                 isReadOnly: settings.isReadOnly, changes: changes, volumes: all,
@@ -83,7 +83,7 @@ struct ImagePreparation {
 
     // MARK: Finding the image
 
-    private func find() throws(LaunchFailure) -> (StoredImage, lock: Int32) {
+    private func findOrPullImage() throws(LaunchFailure) -> (StoredImage, lock: Int32) {
         let name: ImageName
         do throws(ConfigurationError) { name = try ImageName(parsing: configuration.image.name) } catch {
             throw LaunchFailure(error)
@@ -91,7 +91,9 @@ struct ImagePreparation {
         let ordered = Directories.environment(MeshPaths.orderedImageName).flatMap {
             ImageDigests(parsing: $0)[name]
         }
-        if let found = held(name, ordered: ordered) ?? (isDry ? held(name) : nil) { return found }
+        if let found = lockedImage(name, ordered: ordered) ?? (isDry ? lockedImage(name) : nil) {
+            return found
+        }
         guard !isDry else {
             throw LaunchFailure(
                 "the image \(name.shortName) is not on this host",
@@ -102,10 +104,10 @@ struct ImagePreparation {
         for attempt in 0..<(hasOther && ordered != nil ? ImagePreparation.orderedAttempts : 1) {
             if attempt > 0 { sleep(1) }
             guard try pull(name) == .exited(code: 0) else { continue }
-            if let found = held(name, ordered: ordered) { return found }
+            if let found = lockedImage(name, ordered: ordered) { return found }
             break
         }
-        guard let ordered, let other = held(name) else {
+        guard let ordered, let other = lockedImage(name) else {
             throw LaunchFailure("cannot pull the image \(name.shortName)", fix: "see the error above")
         }
         guard Directories.environment(MeshPaths.exactImageName) == nil else {
@@ -120,9 +122,9 @@ struct ImagePreparation {
 
     /// Returns and locks the local image with the digest `ordered`, which comes from the deployment order. If that is nil,
     /// matches by name alone.
-    private func held(_ name: ImageName, ordered: String?) -> (StoredImage, lock: Int32)? {
-        if let ordered, let pinned = held(name, pinned: ordered) { return pinned }
-        guard let found = held(name) else { return nil }
+    private func lockedImage(_ name: ImageName, ordered: String?) -> (StoredImage, lock: Int32)? {
+        if let ordered, let pinned = lockedImage(name, pinned: ordered) { return pinned }
+        guard let found = lockedImage(name) else { return nil }
         if found.0.digest == ordered ?? found.0.digest { return found }
         close(found.lock)
         return nil
@@ -132,18 +134,19 @@ struct ImagePreparation {
 
     private func pull(_ name: ImageName) throws(LaunchFailure) -> WaitStatus {
         // Pass on the variables needed to reach a registry, which mesh's own processes normally don't inherit.
-        let usual = getenv(OwnEnvironment.moreName).map { String(cString: $0) }
+        let usual = getenv(MeshProcessEnvironment.moreName).map { String(cString: $0) }
         let wanted = ImagePreparation.registryVariables.flatMap { [$0, $0.lowercased()] }
-        setenv(OwnEnvironment.moreName, ((usual.map { [$0] } ?? []) + wanted).joined(separator: ","), 1)
+        setenv(
+            MeshProcessEnvironment.moreName, ((usual.map { [$0] } ?? []) + wanted).joined(separator: ","), 1)
         defer {
             if let usual {
-                setenv(OwnEnvironment.moreName, usual, 1)
+                setenv(MeshProcessEnvironment.moreName, usual, 1)
             } else {
-                unsetenv(OwnEnvironment.moreName)
+                unsetenv(MeshProcessEnvironment.moreName)
             }
         }
         var output: [UInt8] = []
-        let words = [try programs.own("mesh"), "image", "pull", name.shortName]
+        let words = [try programs.meshExecutable("mesh"), "image", "pull", name.shortName]
         return WaitStatus(raw: try Spawn.run(words, output: &output))
     }
 
@@ -153,7 +156,7 @@ struct ImagePreparation {
     ]
 
     /// Returns the image with a lock that keeps its files from being removed.
-    private func held(_ name: ImageName, pinned digest: String? = nil) -> (StoredImage, lock: Int32)? {
+    private func lockedImage(_ name: ImageName, pinned digest: String? = nil) -> (StoredImage, lock: Int32)? {
         let file = digest.map { paths.imageFile(name, pinned: $0) } ?? paths.imageFile(name)
         guard let bytes = FileBytes.read(file),
             let stored = try? StoredImage(canonical: bytes)
@@ -167,7 +170,7 @@ struct ImagePreparation {
         return (stored, tree)
     }
 
-    private func changes(_ stored: StoredImage) throws(LaunchFailure) -> ImageChanges {
+    private func openChanges(_ stored: StoredImage) throws(LaunchFailure) -> ImageChanges {
         if isDry { return ImageChanges(planned: paths) }
         guard keepsChanges, configuration.isNamed else {
             return part.map { ImageChanges(of: $0.name, beside: $0.first) }
@@ -179,11 +182,11 @@ struct ImagePreparation {
         if transfer != nil { return try ImageChanges(stopped: configuration.workload, over: base, in: paths) }
         if let part { return try ImageChanges(keptOf: part.name, beside: part.first, over: base) }
         let changes = try ImageChanges(keptOf: configuration.workload, over: base, in: paths)
-        try changes.renewScratch(over: scratchBase.map { $0 + stored.digest })
+        try changes.discardStaleScratch(over: scratchBase.map { $0 + stored.digest })
         return changes
     }
 
-    private func user(_ stored: StoredImage, _ tree: ImageTree) throws(LaunchFailure) -> ImageUser {
+    private func resolveUser(_ stored: StoredImage, _ tree: ImageTree) throws(LaunchFailure) -> ImageUser {
         let text =
             switch configuration.user {
             case .automatic: stored.user
@@ -229,20 +232,21 @@ struct ImagePreparation {
             let source: MountedVolume.Source
             switch volume.source {
             case .memory where volume.isDockerSocket:
-                source = .kept(DockerSocket.place(in: paths.instanceDirectory(instance)))
+                source = .kept(DockerSocket.socketPath(in: paths.instanceDirectory(instance)))
             case .memory where volume.scratch != nil: source = .kept("\(changes.scratch)/\(volume.sharing)")
             case .memory(let size):
                 source =
                     volume.sharing.isEmpty
                     ? .memory(size)
-                    : .kept(SharedMemory.place(volume.sharing, in: paths.instanceDirectory(instance)))
+                    : .kept(SharedMemory.directoryPath(volume.sharing, in: paths.instanceDirectory(instance)))
             case .path(let path):
                 if let mount = redirection(at: volume.target), mount.path != nil {
-                    source = if let files = mount.files { try projectFiles(files) } else { try bind(mount) }
+                    source =
+                        if let files = mount.files { try projectFiles(files) } else { try bindSource(mount) }
                 } else {
                     source = .host(try hostPath(path))
                 }
-            case .named(let name): source = try named(name)
+            case .named(let name): source = try namedVolumeSource(name)
             }
             mounted.append(
                 MountedVolume(
@@ -254,11 +258,11 @@ struct ImagePreparation {
         return mounted
     }
 
-    private func named(_ name: String) throws(LaunchFailure) -> MountedVolume.Source {
+    private func namedVolumeSource(_ name: String) throws(LaunchFailure) -> MountedVolume.Source {
         let directory = paths.volumeDirectory(name, of: configuration.workload.namespace)
         if !isDry {
             for parent in [paths.state + "/volumes", String(directory.dropLast(name.count + 1))] {
-                try Directories.make(parent, owner: account.userID, setting: "MESH_STATE_DIR")
+                try Directories.createPrivate(parent, owner: account.userID, setting: "MESH_STATE_DIR")
                 // Make the directory private even if it already existed, because volumes may contain set-user-ID programs from images.
                 chmod(parent, 0o700)
             }
@@ -287,7 +291,7 @@ struct ImagePreparation {
                 paths.volumeDirectory(mount.volume, of: configuration.workload.namespace),
                 changes.volume(at: target))
         }
-        return try named(mount.volume)
+        return try namedVolumeSource(mount.volume)
     }
 
     /// Returns the source of a project directory: its original path on the host that ran `mesh apply`, or the transferred copy on
@@ -302,7 +306,7 @@ struct ImagePreparation {
         return .kept(paths.projectTree(files.digest))
     }
 
-    private func bind(_ mount: Mount) throws(LaunchFailure) -> MountedVolume.Source {
+    private func bindSource(_ mount: Mount) throws(LaunchFailure) -> MountedVolume.Source {
         if let outer = mount.confiningDirectory {
             return .host(try path(of: mount, below: outer, called: outer))
         }
@@ -357,7 +361,7 @@ struct ImagePreparation {
 extension WorkloadConfiguration {
     /// Returns the version key of the scratch directories, or nil if there are none: the instance ID for per-launch directories,
     /// otherwise a hash of the programs and their settings (one version of a Pod).
-    func scratchBase(of instance: InstanceID) -> String? {
+    func scratchVersion(of instance: InstanceID) -> String? {
         let kinds = images.flatMap(\.volumes).compactMap(\.scratch)
         guard !kinds.isEmpty else { return nil }
         if kinds.contains(.ofLaunch) { return instance.bytes.hex }

@@ -21,7 +21,7 @@ struct ImageTree {
         upper = Glibc.open(changes, Int32(MESH_PLACE_ONLY) | O_DIRECTORY | O_CLOEXEC)
         // Sort the deepest mount points first, so that a lookup finds the innermost volume.
         self.volumes = volumes.sorted { $0.target.utf8.count > $1.target.utf8.count }.compactMap { volume in
-            volume.place.map { (volume.target, Glibc.open($0, Int32(MESH_PLACE_ONLY) | O_CLOEXEC)) }
+            volume.hostPath.map { (volume.target, Glibc.open($0, Int32(MESH_PLACE_ONLY) | O_CLOEXEC)) }
         }
     }
 
@@ -31,7 +31,9 @@ struct ImageTree {
     /// launcher lacks access, although the workload's program may have it.
     func open(_ path: String) -> Int32 {
         let flags = O_RDONLY | O_NONBLOCK
-        if let (target, root) = volumes.first(where: { MaskPlan.holds($0.target, path) && $0.root >= 0 }) {
+        if let (target, root) = volumes.first(where: {
+            MaskPlan.containsPath($0.target, path) && $0.root >= 0
+        }) {
             let rest = path.dropFirst(target.count)
             // If the path is the volume itself, reopen it directly, because the volume may be a single file.
             return rest.isEmpty
@@ -42,7 +44,7 @@ struct ImageTree {
         guard upper >= 0 else { return found }
         let code = errno
         // Look up the resolved path in the upper layer too, because the workload may have changed that file.
-        let place = found >= 0 ? ImageTree.place(of: found, below: lower) ?? path : path
+        let place = found >= 0 ? ImageTree.relativePath(of: found, below: lower) ?? path : path
         var status = stat()
         let changed = mesh_open_inside(upper, place, Int32(MESH_PLACE_ONLY) | O_NOFOLLOW)
         guard changed >= 0, fstat(changed, &status) == 0 else {
@@ -59,7 +61,7 @@ struct ImageTree {
         return mesh_open_inside(upper, place, flags)
     }
 
-    private static func place(of descriptor: Int32, below root: Int32) -> String? {
+    private static func relativePath(of descriptor: Int32, below root: Int32) -> String? {
         guard let found = path(of: descriptor), let top = path(of: root), found.hasPrefix(top + "/") else {
             return nil
         }
@@ -83,7 +85,7 @@ struct ImageTree {
 
     // MARK: Command lookup
 
-    enum Search {
+    enum SearchResult {
         case found(ExecutableImage)
         case notExecutable(String)
         case notFound
@@ -92,7 +94,7 @@ struct ImageTree {
     }
 
     /// Searches the image for the command `word`, using the PATH of the image's environment.
-    func search(_ word: String, path: String, directory: String) -> Search {
+    func search(_ word: String, path: String, directory: String) -> SearchResult {
         let start = directory.hasSuffix("/") ? directory : directory + "/"
         let candidates =
             word.contains("/")

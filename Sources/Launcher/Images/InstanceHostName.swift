@@ -8,7 +8,7 @@ enum InstanceHostName {
 
     /// Returns the instance's hostname: `web-1`, `web-2`, or `web-HOST` if each host runs one instance. A first instance that has
     /// the workload's address is `web`. A hostname set in the config applies to all instances.
-    static func of(_ configuration: WorkloadConfiguration) -> String {
+    static func hostName(_ configuration: WorkloadConfiguration) -> String {
         let name = configuration.workload.name
         let given = configuration.image.hostName
         // A multi-container Pod sets the hostname to its own name explicitly, which is treated as the default.
@@ -17,7 +17,8 @@ enum InstanceHostName {
         let mark =
             configuration.callsOwnInstances
             ? "run"
-            : InstanceAddressInfo.ordered?.tag.label ?? Directories.environment(MeshPaths.instanceHostName)
+            : InstanceAddressInfo.fromEnvironment?.tag.label ?? Directories.environment(
+                MeshPaths.instanceHostName)
                 ?? (number == 0 ? nil : "\(UInt64(number) + 1)")
         guard let mark = mark?.prefix(bytesMaximum / 2) else { return name }
         let stem = name.prefix(bytesMaximum - mark.count - 2)

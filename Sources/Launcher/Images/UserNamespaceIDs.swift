@@ -14,7 +14,7 @@ enum UserNamespaceIDs {
             var words = given
             let own = DirectorySandbox(taking: &words)
             let account = Account.current()
-            let identity = try IdentityPlan.ofFiles(account)
+            let identity = try IDMappingPlan.forImageFiles(account)
             guard !words.isEmpty else {
                 let count = identity.users.reduce(0) { $0 + UInt64($1.count) }
                 StandardStreams.write(Array("\(count)\n".utf8), to: 1)
@@ -33,7 +33,7 @@ enum UserNamespaceIDs {
     }
 
     private static func runInside(
-        _ identity: IdentityPlan, _ words: [SystemText], _ directory: DirectorySandbox
+        _ identity: IDMappingPlan, _ words: [SystemText], _ directory: DirectorySandbox
     ) throws(LaunchFailure) -> Never {
         let (own, childs) = try Packet.pair()
         let child: pid_t = try Spawn.fork("a process", parentDeathSignal: SIGKILL) {
@@ -52,7 +52,7 @@ enum UserNamespaceIDs {
         guard case .packet = Packet.receive(from: own) else {
             throw LaunchFailure("cannot create a user namespace", fix: "run `mesh check` for details")
         }
-        try identity.write(child)
+        try identity.writeOuterMaps(child)
         Packet.send([1], to: own)
         switch WaitStatus(raw: ChildProcess.wait(for: child)) {
         case .exited(let code): exit(code)
@@ -63,7 +63,7 @@ enum UserNamespaceIDs {
 
     private static func execute(_ words: [SystemText]) -> Never {
         _ = mesh_execute(
-            words[0].terminated, CStrings(words).pointers, CStrings(SystemText.environment()).pointers)
+            words[0].cString, CStrings(words).pointers, CStrings(SystemText.environment()).pointers)
         StandardStreams.printError("cannot execute \(words[0]): \(errorText(errno))")
         _exit(ExitCode.notFound)
     }

@@ -5,7 +5,7 @@
 //   - cgroup v1: root creates a child of its own cgroup. Other users can't set limits.
 //   - cgroup v2: only the root cgroup may both contain processes and enable controllers for children. So a launch needs an
 //     exclusive cgroup, which it splits into one child for mesh's processes and one for the program. systemd provides it on
-//     request (`ScopeRequest`) or has already done so (`Delegate=yes`). Without systemd, root creates one under the root cgroup.
+//     request (`SystemdScopeRequest`) or has already done so (`Delegate=yes`). Without systemd, root creates one under the root cgroup.
 
 import CLinuxShims
 import Glibc
@@ -23,17 +23,17 @@ enum LimitTarget: Equatable {
     case nowhere(why: String, fix: String)
 
     /// The path of systemd's socket if a scope has to be requested; otherwise nil.
-    var manager: String? { if case .scope(let socket) = self { socket } else { nil } }
+    var systemdSocket: String? { if case .scope(let socket) = self { socket } else { nil } }
 }
 
 /// A cgroup controller. The raw value is the kernel's name for it.
-enum Controller: String, CaseIterable {
+enum CgroupController: String, CaseIterable {
     case memory
     case processors = "cpu"
     case processes = "pids"
 }
 
-struct LimitTargets {
+struct LimitTargetResolver {
     let layout: ControlGroupLayout
     /// Whether systemd has just moved this process into a new scope.
     let isGiven: Bool
@@ -44,10 +44,10 @@ struct LimitTargets {
         self.isGiven = isGiven
     }
 
-    func target(of controller: Controller) -> LimitTarget {
+    func target(of controller: CgroupController) -> LimitTarget {
         if let own = layout.older[controller.rawValue] {
             return userID == 0
-                ? LimitTargets.writable(own) { .below(own) }
+                ? LimitTargetResolver.targetIfWritable(own) { .below(own) }
                 : .nowhere(
                     why: "only root can set limits with cgroup v1",
                     fix: "boot with systemd.unified_cgroup_hierarchy=1, or run mesh as root")
@@ -56,9 +56,9 @@ struct LimitTargets {
             return .nowhere(why: "no control groups are mounted", fix: "mount them at /sys/fs/cgroup")
         }
         let target = target(in: unified)
-        guard let directory = given(target, unified) else { return target }
-        if LimitTargets.has(controller, in: directory) { return target }
-        guard userID != 0, LimitTargets.has(controller, in: unified.top) else {
+        guard let directory = delegatingGroup(target, unified) else { return target }
+        if LimitTargetResolver.isAvailable(controller, in: directory) { return target }
+        guard userID != 0, LimitTargetResolver.isAvailable(controller, in: unified.top) else {
             return .nowhere(
                 why: "the controller \(controller.rawValue) isn't available",
                 fix: HostKind.current.advice(forController: controller.rawValue))
@@ -68,7 +68,7 @@ struct LimitTargets {
             fix: "as root: systemctl edit user@.service, and add [Service] Delegate=memory pids cpu")
     }
 
-    private static func has(_ controller: Controller, in group: String) -> Bool {
+    private static func isAvailable(_ controller: CgroupController, in group: String) -> Bool {
         let known: String = FileBytes.text(group + "/cgroup.controllers") ?? ""
         return known.split(whereSeparator: \.isWhitespace).contains(Substring(controller.rawValue))
     }
@@ -80,7 +80,7 @@ struct LimitTargets {
             return .own(unified.own)
         }
         if isGiven { return .nowhere(why: "cannot create a child cgroup in the systemd scope", fix: "") }
-        if let socket = manager { return .scope(socket) }
+        if let socket = systemdSocket { return .scope(socket) }
         guard userID == 0 else {
             return .nowhere(
                 why: "no systemd user manager is running, which non-root users need to set limits",
@@ -92,11 +92,11 @@ struct LimitTargets {
                 why: "cannot create a child cgroup in this container",
                 fix: "set limits on the container instead")
         }
-        return LimitTargets.writable(unified.top) { .top(unified.top) }
+        return LimitTargetResolver.targetIfWritable(unified.top) { .top(unified.top) }
     }
 
     /// The path of systemd's private socket: the system manager's for root, otherwise the user manager's. Nil if it doesn't exist.
-    private var manager: String? {
+    private var systemdSocket: String? {
         let session = "/run/user/\(userID)"
         let directories =
             userID == 0 ? ["/run"] : [session, Directories.environment("XDG_RUNTIME_DIR") ?? session]
@@ -104,7 +104,7 @@ struct LimitTargets {
     }
 
     /// Returns the cgroup whose `cgroup.controllers` determines which controllers are available to `target`.
-    private func given(_ target: LimitTarget, _ unified: (top: String, own: String)) -> String? {
+    private func delegatingGroup(_ target: LimitTarget, _ unified: (top: String, own: String)) -> String? {
         switch target {
         case .own(let directory), .top(let directory): directory
         case .scope:
@@ -115,7 +115,7 @@ struct LimitTargets {
         }
     }
 
-    private static func writable(_ directory: String, _ target: () -> LimitTarget) -> LimitTarget {
+    private static func targetIfWritable(_ directory: String, _ target: () -> LimitTarget) -> LimitTarget {
         guard access(directory, W_OK) != 0 else { return target() }
         return .nowhere(
             why: "cannot write to \(directory): \(errorText(errno))",

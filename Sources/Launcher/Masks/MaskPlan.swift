@@ -57,18 +57,18 @@ package struct MaskPlan: Equatable, Sendable {
             }
         }
         self.directories = directories.filter { path in
-            !directories.contains { $0 != path && MaskPlan.holds($0, path) }
+            !directories.contains { $0 != path && MaskPlan.containsPath($0, path) }
         }.sorted()
         let kept = self.directories
-        self.files = files.filter { path in !kept.contains { MaskPlan.holds($0, path) } }.sorted()
+        self.files = files.filter { path in !kept.contains { MaskPlan.containsPath($0, path) } }.sorted()
         binds = []
         if let configurationFile, let (path, _) = look(configurationFile), !hides(path) {
             binds.append(Bind(path, at: path, isReadOnly: true))
         }
-        for socket in sockets { try admit(socket, look) }
+        for socket in sockets { try exposeSocket(socket, look) }
     }
 
-    private mutating func admit(
+    private mutating func exposeSocket(
         _ socket: String, _ look: (String) -> (path: String, kind: Kind)?
     ) throws(LaunchFailure) {
         guard let (path, _) = look(socket) else {
@@ -82,19 +82,21 @@ package struct MaskPlan: Equatable, Sendable {
 
     /// Returns whether a mask hides the real path `path`.
     package func hides(_ path: String) -> Bool {
-        files.contains(path) || directories.contains { MaskPlan.holds($0, path) }
+        files.contains(path) || directories.contains { MaskPlan.containsPath($0, path) }
     }
 
     /// Whether a directory of the host contains anything that is, or may later be, masked or read-only.
-    func concerns(_ directory: String) -> Bool {
+    func containsProtectedPaths(_ directory: String) -> Bool {
         !hides(directory)
-            && (places + binds.map(\.target)).contains { $0 != directory && MaskPlan.holds(directory, $0) }
+            && (places + binds.map(\.target)).contains {
+                $0 != directory && MaskPlan.containsPath(directory, $0)
+            }
     }
 
     /// The directories to watch, because a change in them could expose a masked path or replace a bind-mounted host file.
     var watchedDirectories: Set<String> {
         let outside: [String] = places.filter { !runDirectories.contains(Directory.parent(of: $0)) }
-            .filter { place in !directories.contains { $0 != place && MaskPlan.holds($0, place) } }
+            .filter { place in !directories.contains { $0 != place && MaskPlan.containsPath($0, place) } }
         var watched: Set<String> = []
         for var path in outside + binds.filter({ $0.source == $0.target }).map(\.target) {
             repeat { path = Directory.parent(of: path) } while watched.insert(path).inserted
@@ -102,7 +104,7 @@ package struct MaskPlan: Equatable, Sendable {
         return watched
     }
 
-    static func holds(_ directory: String, _ path: String) -> Bool {
+    static func containsPath(_ directory: String, _ path: String) -> Bool {
         path == directory || path.hasPrefix(directory == "/" ? directory : directory + "/")
     }
 
@@ -112,7 +114,7 @@ package struct MaskPlan: Equatable, Sendable {
     ///   - own: mesh's directories.
     ///   - sessionDirectory: $XDG_RUNTIME_DIR, if it is set.
     ///   - multiplexers: the directories that contain tmux's sockets.
-    package static func candidates(
+    package static func candidatePaths(
         own: [String], sessionDirectory: String?, multiplexers: [String]
     ) -> [String] {
         let services = [

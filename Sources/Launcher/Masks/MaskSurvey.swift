@@ -6,25 +6,28 @@ import SystemIO
 import Workloads
 
 extension MaskPlan {
-    static func survey(
+    static func forCurrentHost(
         _ configuration: WorkloadConfiguration, configurationFile: String?, paths: MeshPaths, account: Account
     ) throws(LaunchFailure) -> MaskPlan {
         let session: String? = Directories.environment("XDG_RUNTIME_DIR")
         var plan = try MaskPlan(
-            candidates: candidates(
+            candidates: candidatePaths(
                 own: [paths.runtime, paths.state, paths.config, paths.cache] + tokenPaths(),
-                sessionDirectory: session, multiplexers: multiplexers(account)),
-            configurationFile: configurationFile, sockets: configuration.sockets + systemLog(), look: look)
-        plan.runDirectories = Set(["/run", "/var/run"].compactMap { look($0)?.path }).sorted()
-        plan.places = Set(plan.candidates.map(unfollowed) + plan.directories + plan.files).subtracting(["/"])
+                sessionDirectory: session, multiplexers: tmuxDirectories(account)),
+            configurationFile: configurationFile, sockets: configuration.sockets + syslogSockets(),
+            look: realPathAndKind)
+        plan.runDirectories = Set(["/run", "/var/run"].compactMap { realPathAndKind($0)?.path }).sorted()
+        plan.places = Set(plan.candidates.map(resolvingParents) + plan.directories + plan.files).subtracting([
+            "/"
+        ])
         plan.sessionDirectories = Set(
-            [session, "/run/user/\(account.userID)"].compactMap { $0.flatMap(look)?.path }
+            [session, "/run/user/\(account.userID)"].compactMap { $0.flatMap(realPathAndKind)?.path }
         )
         .sorted()
         // Mesh's `images-*` workload serves the host's images to other hosts, so it gets read-only access to the blobs.
         if IdentityPattern.meshOwn.matches(configuration.workload),
             configuration.workload.name.hasPrefix("images-"),
-            let (path, _) = look(paths.imageBlobsDirectory + "/sha256")
+            let (path, _) = realPathAndKind(paths.imageBlobsDirectory + "/sha256")
         {
             plan.binds.append(Bind(path, at: path, isReadOnly: true))
         }
@@ -35,16 +38,16 @@ extension MaskPlan {
     /// Returns the paths to mask so that the program can't read a guest's join token. Kubernetes updates a Secret by replacing
     /// the directory behind `..data`, so in that case the whole volume is hidden.
     private static func tokenPaths() -> [String] {
-        guard let file = GuestRenewal.namedFile else { return [] }
+        guard let file = GuestRenewal.tokenFileFromEnvironment else { return [] }
         let parent: String = Directory.parent(of: file)
         return [Directories.isLink(parent + "/..data") ? parent : file]
     }
 
     /// Returns a copy of this plan whose masks are recomputed from the host's current files.
-    func resurveyed() -> MaskPlan {
+    func refreshed() -> MaskPlan {
         guard
             let current = try? MaskPlan(
-                candidates: candidates, configurationFile: nil, sockets: [], look: MaskPlan.look)
+                candidates: candidates, configurationFile: nil, sockets: [], look: MaskPlan.realPathAndKind)
         else { return self }
         var plan: MaskPlan = self
         (plan.directories, plan.files) = (current.directories, current.files)
@@ -53,16 +56,16 @@ extension MaskPlan {
     }
 
     /// Creates the user's tmux socket directory, as tmux would, so that it is masked from the start and never briefly exposed.
-    static func makeMultiplexerDirectory(_ account: Account) { mkdir(multiplexers(account)[0], 0o700) }
+    static func createTmuxDirectory(_ account: Account) { mkdir(tmuxDirectories(account)[0], 0o700) }
 
     /// Returns the target of systemd's /dev/log, if it exists. The socket stays reachable because syslog(3) would otherwise fail
     /// silently.
-    private static func systemLog() -> [String] {
+    private static func syslogSockets() -> [String] {
         ["/run/systemd/journal/dev-log"].filter(Directories.exists)
     }
 
     /// Returns the tmux socket directories that `account` can enter: its own, or every user's for root.
-    private static func multiplexers(_ account: Account) -> [String] {
+    private static func tmuxDirectories(_ account: Account) -> [String] {
         let parent = Directories.environment("TMUX_TMPDIR") ?? "/tmp"
         let others: [String] =
             account.userID == 0 ? FileBytes.names(in: parent).filter { $0.hasPrefix("tmux-") } : []
@@ -71,16 +74,16 @@ extension MaskPlan {
     }
 
     /// Returns `path` with symlinks resolved in as much of it as exists.
-    static func resolved(_ path: String) -> String { look(path)?.path ?? unfollowed(path) }
+    static func resolved(_ path: String) -> String { realPathAndKind(path)?.path ?? resolvingParents(path) }
 
     /// Returns `path` with symlinks resolved in all but the last component, which may be a symlink or missing.
-    static func unfollowed(_ path: String) -> String {
+    static func resolvingParents(_ path: String) -> String {
         guard path.hasPrefix("/"), let name = path.split(separator: "/").last else { return path }
         let parent: String = resolved(Directory.parent(of: String(path[..<name.endIndex])))
         return (parent == "/" ? "" : parent) + "/" + name
     }
 
-    static func look(_ path: String) -> (path: String, kind: Kind)? {
+    static func realPathAndKind(_ path: String) -> (path: String, kind: Kind)? {
         guard let real = realpath(path, nil) else { return nil }
         defer { free(real) }
         var status = stat()

@@ -5,7 +5,7 @@
 //
 //   An update has two phases. `prepare` runs in a mount namespace where the host's files are visible, and creates detached mounts
 //   for whatever is missing. `apply` attaches them in the workload's mount namespace: first the views of /run, then masks, then
-//   bind mounts. The initial setup and later updates (`HostFollower`) use the same code.
+//   bind mounts. The initial setup and later updates (`HostChangeMonitor`) use the same code.
 //
 //   The workload can modify its tree, and init may be root. So all paths are opened relative to descriptors, without following
 //   symlinks.
@@ -25,7 +25,7 @@ final class MaskedTree {
 
     /// The real path of the host's directory.
     let source: String
-    let views: [RunView]
+    let views: [RunDirectoryView]
     /// A descriptor for the workload's mount namespace. `root` is the root of this tree in that namespace.
     private(set) var namespace: Int32 = -1
     private var root: Int32 = -1
@@ -37,11 +37,11 @@ final class MaskedTree {
     private var pendingBinds: [(bind: MaskPlan.Bind, tree: Int32)] = []
 
     /// Creates a tree for the host directory `source`. `name` must be unique among all trees on the host.
-    init(_ source: String, access: Access, _ plan: MaskPlan, name: String, gate: RunGate) {
+    init(_ source: String, access: Access, _ plan: MaskPlan, name: String, gate: RunOpenInterceptor) {
         self.source = source
         self.access = access
-        views = plan.runDirectories.filter { MaskPlan.holds(source, $0) }.enumerated().map {
-            RunView($1, name: "\(name)-\($0)", access: access, gate: gate)
+        views = plan.runDirectories.filter { MaskPlan.containsPath(source, $0) }.enumerated().map {
+            RunDirectoryView($1, name: "\(name)-\($0)", access: access, gate: gate)
         }
     }
 
@@ -52,7 +52,7 @@ final class MaskedTree {
     /// Attaches the initial mounts, and takes ownership of the descriptor `root`. The caller must be in the workload's mount namespace.
     func start(at root: Int32) throws(LaunchFailure) {
         self.root = root
-        namespace = try ProgramNamespace.own("mnt")
+        namespace = try ProgramNamespace.openCurrent("mnt")
         try apply(isFirst: true)
     }
 
@@ -63,12 +63,16 @@ final class MaskedTree {
         let isFirst: Bool = root < 0
         for path in plan.directories where needsMask(path, plan) {
             let mask: stat? = masks[path].flatMap(MaskedTree.status)
-            guard isFirst || shown(path).map({ $0.st_dev != mask?.st_dev }) == true else { continue }
+            guard isFirst || statusInWorkload(path).map({ $0.st_dev != mask?.st_dev }) == true else {
+                continue
+            }
             let mode: mode_t = MaskedTree.status(ofHost: path)?.st_mode ?? 0o700
-            pendingMasks.append((path, try MountSetup.newMemory(mode: mode, for: path)))
+            pendingMasks.append((path, try MountSetup.createDetachedTmpfs(mode: mode, for: path)))
         }
         for path in plan.files where needsMask(path, plan) {
-            guard isFirst || shown(path).map({ $0.st_mode & S_IFMT != S_IFCHR }) == true else { continue }
+            guard isFirst || statusInWorkload(path).map({ $0.st_mode & S_IFMT != S_IFCHR }) == true else {
+                continue
+            }
             pendingMasks.append(
                 (
                     path,
@@ -76,9 +80,9 @@ final class MaskedTree {
                         mesh_open_tree("/dev/null", 0), "cannot bind-mount /dev/null", fix: containerAdvice)
                 ))
         }
-        for bind in plan.binds where bind.target != source && MaskPlan.holds(source, bind.target) {
-            let isCovered: Bool = pendingMasks.contains { MaskPlan.holds($0.path, bind.target) }
-            guard isFirst || isCovered || isMissing(bind, plan) else { continue }
+        for bind in plan.binds where bind.target != source && MaskPlan.containsPath(source, bind.target) {
+            let isCovered: Bool = pendingMasks.contains { MaskPlan.containsPath($0.path, bind.target) }
+            guard isFirst || isCovered || needsBindMount(bind, plan) else { continue }
             let tree: Int32 = mesh_open_tree(bind.source, 0)
             // After the first update a missing source isn't an error, because a socket disappears while its service restarts.
             guard isFirst || tree >= 0 else { continue }
@@ -86,27 +90,27 @@ final class MaskedTree {
             if access != .following { _ = mesh_make_private(tree) }
         }
         for view in views {
-            for path in plan.sessionDirectories where MaskPlan.holds(view.path, path) && view.hasPendingMounts
-            {
-                MountSetup.makePlace(
+            for path in plan.sessionDirectories
+            where MaskPlan.containsPath(view.path, path) && view.hasPendingMounts {
+                MountSetup.createMountPoint(
                     path.dropFirst(view.path.count), below: view.directory, isDirectory: true, mode: 0o700)
             }
         }
     }
 
     private func needsMask(_ path: String, _ plan: MaskPlan) -> Bool {
-        MaskPlan.holds(source, path) && path != source && view(hiding: path, plan.places) == nil
+        MaskPlan.containsPath(source, path) && path != source && view(hiding: path, plan.places) == nil
             && !plan.binds.contains { $0.target == path }
     }
 
-    private func view(hiding path: String, _ places: Set<String>) -> RunView? {
+    private func view(hiding path: String, _ places: Set<String>) -> RunDirectoryView? {
         views.first { view in
-            MaskPlan.holds(view.path, path)
+            MaskPlan.containsPath(view.path, path)
                 && places.contains("\(view.path)/\(path.dropFirst(view.path.count + 1).prefix { $0 != "/" })")
         }
     }
 
-    private func isMissing(_ bind: MaskPlan.Bind, _ plan: MaskPlan) -> Bool {
+    private func needsBindMount(_ bind: MaskPlan.Bind, _ plan: MaskPlan) -> Bool {
         guard let wanted = MaskedTree.status(ofHost: bind.source) else { return false }
         let place: Int32 = open(bind.target)
         // A missing mount point is created only under a mask, never in the host's own directories.
@@ -139,7 +143,9 @@ final class MaskedTree {
             if let former = masks.updateValue(tree, forKey: path) { close(former) }
         }
         // Create the mount points first, because a read-only mask can't be written once it is attached.
-        for (bind, tree) in binds { makePlace(for: bind.target, isDirectory: MountSetup.isDirectory(tree)) }
+        for (bind, tree) in binds {
+            createMountPoint(for: bind.target, isDirectory: MountSetup.isDirectory(tree))
+        }
         for (path, tree) in newMasks {
             attempt { () throws(LaunchFailure) in try attach(tree, at: path, isReadOnly: false) }
         }
@@ -154,11 +160,14 @@ final class MaskedTree {
         if let failure { throw failure }
     }
 
-    private func makePlace(for path: String, isDirectory: Bool) {
-        if let (masked, tree) = masks.first(where: { $0.key != path && MaskPlan.holds($0.key, path) }) {
-            MountSetup.makePlace(path.dropFirst(masked.count), below: tree, isDirectory: isDirectory)
-        } else if let view = views.first(where: { MaskPlan.holds($0.path, path) }), shown(path) == nil {
-            MountSetup.makePlace(
+    private func createMountPoint(for path: String, isDirectory: Bool) {
+        if let (masked, tree) = masks.first(where: { $0.key != path && MaskPlan.containsPath($0.key, path) })
+        {
+            MountSetup.createMountPoint(path.dropFirst(masked.count), below: tree, isDirectory: isDirectory)
+        } else if let view = views.first(where: { MaskPlan.containsPath($0.path, path) }),
+            statusInWorkload(path) == nil
+        {
+            MountSetup.createMountPoint(
                 path.dropFirst(view.path.count), below: view.directory, isDirectory: isDirectory)
         }
     }
@@ -191,7 +200,7 @@ final class MaskedTree {
 
     /// Opens the location in the workload's tree that corresponds to the host path `path`.
     private func open(_ path: String) -> Int32 {
-        guard let view = views.first(where: { MaskPlan.holds($0.path, path) }) else {
+        guard let view = views.first(where: { MaskPlan.containsPath($0.path, path) }) else {
             return open(path, below: root, at: source)
         }
         return open(path, below: view.mounted, at: view.path)
@@ -201,7 +210,7 @@ final class MaskedTree {
         mesh_open_beneath(directory, "./" + path.dropFirst(top.count))
     }
 
-    private func shown(_ path: String) -> stat? {
+    private func statusInWorkload(_ path: String) -> stat? {
         let place: Int32 = open(path)
         guard place >= 0 else { return nil }
         defer { close(place) }

@@ -19,16 +19,16 @@ enum MountSetup {
     static let replaced = ["/proc", "/sys"]
 
     /// Makes all mounts private, so that nothing propagates to or from other mount namespaces.
-    static func isolate() throws(LaunchFailure) { try setPropagation(MountFlag.private) }
+    static func makeMountsPrivate() throws(LaunchFailure) { try setPropagation(MountFlag.private) }
 
     /// Makes all mounts slaves: mounts still propagate in from the parent namespace, but not back.
-    static func follow() throws(LaunchFailure) { try setPropagation(MountFlag.slave) }
+    static func makeMountsSlaves() throws(LaunchFailure) { try setPropagation(MountFlag.slave) }
 
     /// Makes all mounts shared, so that later mounts propagate to future copies of this namespace.
-    static func share() throws(LaunchFailure) { try setPropagation(MountFlag.shared) }
+    static func makeMountsShared() throws(LaunchFailure) { try setPropagation(MountFlag.shared) }
 
     /// Moves this process into a new copy of its mount namespace.
-    static func enterCopy() throws(LaunchFailure) {
+    static func unshareMountNamespace() throws(LaunchFailure) {
         try checked(mesh_unshare(Int32(MESH_NEW_MOUNTS)), "cannot create a mount namespace") {
             $0 == ENOSPC ? "raise the sysctl user.max_mnt_namespaces" : containerAdvice($0)
         }
@@ -39,7 +39,7 @@ enum MountSetup {
     }
 
     private static func setPropagation(_ kind: UInt) throws(LaunchFailure) {
-        try mounted(mount(nil, "/", nil, MountFlag.recursive | kind, nil), "/")
+        try checkMount(mount(nil, "/", nil, MountFlag.recursive | kind, nil), "/")
     }
 
     // MARK: /proc and /sys
@@ -47,7 +47,7 @@ enum MountSetup {
     /// Mounts a fresh /proc, and makes read-only the parts through which root could modify the host.
     ///
     /// - Parameter whileWritable: runs before /proc/sys becomes read-only.
-    static func mountProcesses(whileWritable: () -> Void = {}) throws(LaunchFailure) {
+    static func mountProc(whileWritable: () -> Void = {}) throws(LaunchFailure) {
         let flags = MountFlag.noSetUserID | MountFlag.noDevices | MountFlag.noExecution
         try checked(mount("proc", "/proc", "proc", flags, nil), "cannot mount a fresh /proc") { _ in
             HostKind.current.adviceForProcMount
@@ -55,7 +55,7 @@ enum MountSetup {
         whileWritable()
         for part in MountSetup.readOnlyParts where Directories.exists("/proc/" + part) {
             let path = "/proc/" + part
-            try MountSetup.mounted(mount(path, path, nil, MountFlag.bind, nil), path)
+            try MountSetup.checkMount(mount(path, path, nil, MountFlag.bind, nil), path)
             try MountSetup.makeReadOnly(path)
         }
     }
@@ -64,7 +64,7 @@ enum MountSetup {
     /// /sys stays, which reveals device names but gives no access to the devices.
     ///
     /// - Returns: whether the fresh /sys was mounted.
-    static func mountDevices() -> Bool {
+    static func mountSysfs() -> Bool {
         let groups = mesh_open_tree("/sys/fs/cgroup", 1)
         defer { if groups >= 0 { close(groups) } }
         let flags =
@@ -84,7 +84,7 @@ enum MountSetup {
     }
 
     /// Creates a detached tmpfs with which to mask `path`, and returns its descriptor.
-    static func newMemory(mode: mode_t, for path: String) throws(LaunchFailure) -> Int32 {
+    static func createDetachedTmpfs(mode: mode_t, for path: String) throws(LaunchFailure) -> Int32 {
         try checked(mesh_new_memory(String(mode & 0o7777, radix: 8)), "cannot create a tmpfs to mask \(path)")
         {
             $0 == ENOSYS ? "use Linux 5.9 or later" : containerAdvice($0)
@@ -92,7 +92,7 @@ enum MountSetup {
     }
 
     /// Mounts a tmpfs at `path`. `bytes` is its size limit, or 0 for the default.
-    static func mountMemory(
+    static func mountTmpfs(
         at path: String, bytes: UInt64, isReadOnly: Bool = false
     ) throws(LaunchFailure) {
         let flags = MountFlag.noSetUserID | MountFlag.noDevices | (isReadOnly ? MountFlag.readOnly : 0)
@@ -106,7 +106,7 @@ enum MountSetup {
     {
         // Before Linux 5.12, a mount can be made read-only only after it is attached.
         let needsRemount: Bool = isReadOnly && mesh_make_read_only(tree, 1) < 0
-        try mounted(mesh_attach_tree(tree, place), path)
+        try checkMount(mesh_attach_tree(tree, place), path)
         if needsRemount { try makeReadOnly("/proc/self/fd/\(tree)") }
     }
 
@@ -115,7 +115,7 @@ enum MountSetup {
 
     /// Follows `path` through symlinks, creates an empty file at the target if it is missing, and returns the target for use as a
     /// mount point.
-    static func place(for path: String) throws(LaunchFailure) -> String {
+    static func fileMountPoint(for path: String) throws(LaunchFailure) -> String {
         var path = path
         for _ in 0..<16 {
             var target = [UInt8](repeating: 0, count: Int(PATH_MAX))
@@ -139,7 +139,8 @@ enum MountSetup {
     }
 
     /// Creates a mount point and its parents under `top`. Symlinks aren't followed, because the workload can modify that directory.
-    static func makePlace(_ path: Substring, below top: Int32, isDirectory: Bool, mode: mode_t = 0o755) {
+    static func createMountPoint(_ path: Substring, below top: Int32, isDirectory: Bool, mode: mode_t = 0o755)
+    {
         let parts: [String] = path.split(separator: "/").map(String.init)
         var directory: Int32 = dup(top)
         for (index, part) in parts.enumerated() where directory >= 0 {
@@ -160,11 +161,11 @@ enum MountSetup {
     private static func makeReadOnly(_ path: String) throws(LaunchFailure) {
         var status = statvfs()
         var flags = MountFlag.bind | MountFlag.remount | MountFlag.readOnly
-        if statvfs(path, &status) == 0 { flags |= MountFlag.kept(of: UInt(status.f_flag)) }
-        try mounted(mount(nil, path, nil, flags, nil), path)
+        if statvfs(path, &status) == 0 { flags |= MountFlag.remountFlags(of: UInt(status.f_flag)) }
+        try checkMount(mount(nil, path, nil, flags, nil), path)
     }
 
-    private static func mounted(_ result: Int32, _ path: String) throws(LaunchFailure) {
+    private static func checkMount(_ result: Int32, _ path: String) throws(LaunchFailure) {
         try checked(result, "cannot mount over \(path)", fix: containerAdvice)
     }
 }
@@ -183,7 +184,7 @@ enum MountFlag {
     static let shared: UInt = 1 << 20
 
     /// Converts statvfs(3) flags to the mount flags that a remount must repeat. The first four flags use the same bits in both.
-    static func kept(of status: UInt) -> UInt {
+    static func remountFlags(of status: UInt) -> UInt {
         let (noAccessTimes, noDirectoryAccessTimes, relativeTimes): (UInt, UInt, UInt) = (1024, 2048, 4096)
         return status
             & (readOnly | noSetUserID | noDevices | noExecution | noAccessTimes | noDirectoryAccessTimes)

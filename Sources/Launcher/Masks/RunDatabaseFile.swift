@@ -25,9 +25,9 @@ struct RunDatabaseFile {
         database = SystemText(String(text.dropLast(suffix.count)))
     }
 
-    func hasDatabase(in host: Int32) -> Bool { RunFile(database.terminated, in: host)?.isRegular == true }
+    func hasDatabase(in host: Int32) -> Bool { RunFile(database.cString, in: host)?.isRegular == true }
 
     func isDatabaseLocked(in host: Int32) -> Bool {
-        hasDatabase(in: host) && mesh_is_entry_locked(host, database.terminated) != 0
+        hasDatabase(in: host) && mesh_is_entry_locked(host, database.cString) != 0
     }
 }

@@ -1,5 +1,5 @@
 // Implements the config key `run-directories`: directories in /run that the host and the workload share. A directory that the
-// program creates itself would exist only in its private view of /run (`RunView`).
+// program creates itself would exist only in its private view of /run (`RunDirectoryView`).
 
 import Glibc
 import Workloads

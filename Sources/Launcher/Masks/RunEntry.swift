@@ -36,7 +36,7 @@ package struct RunEntry: Equatable, Sendable {
 
 /// The timestamps that show whether a host file was written after the workload deleted or replaced it in its view of /run.
 /// Without the view, that write would have gone to a new file, so the host's file must be preserved.
-package struct RunRemoval {
+package struct RunDeletionTimes {
     /// The file's mtime and ctime.
     package var modified: FileTime
     package var changed: FileTime
@@ -44,7 +44,7 @@ package struct RunRemoval {
     package var viewModified: FileTime
     /// The file's mtime after the workload's last known write.
     package var ownWrite: FileTime?
-    /// Whether all of the workload's writes are known (`RunGate`).
+    /// Whether all of the workload's writes are known (`RunOpenInterceptor`).
     package var knowsOwnWrites: Bool
 
     package init(

@@ -89,7 +89,7 @@ struct RunStaging {
     /// The staging path, which is on the same file system as /run.
     private let path: [CChar]
 
-    init(_ path: String) { self.path = SystemText(path).terminated }
+    init(_ path: String) { self.path = SystemText(path).cString }
 
     /// Deletes `name` if it still has the expected inode.
     ///
@@ -121,7 +121,7 @@ struct RunStaging {
     /// Hard-links `name` from `source` into `target`, where it must be missing or have the expected inode.
     ///
     /// - Parameter isBeingOpened: whether the replaced entry is being opened. If so, it isn't moved to the staging path, where
-    ///   its open would bypass `RunGate`.
+    ///   its open would bypass `RunOpenInterceptor`.
     func link(
         _ name: [CChar], from source: Int32, to target: Int32, expecting inode: UInt64?,
         isBeingOpened: Bool = false,

@@ -7,7 +7,7 @@
 import Primitives
 
 struct RunLinkCounts {
-    enum Advice { case link, mount, wait }
+    enum Strategy { case link, mount, wait }
 
     /// The host's inode numbers that have several names directly in /run.
     private var shared: Set<UInt64> = []
@@ -23,9 +23,9 @@ struct RunLinkCounts {
     var dueAt: MonotonicTime? { waiting.values.min() }
 
     /// Starts an update. A delayed name keeps its deadline only if it is queried again during this update.
-    mutating func begin() { (formerlyWaiting, waiting) = (waiting, [:]) }
+    mutating func beginUpdate() { (formerlyWaiting, waiting) = (waiting, [:]) }
 
-    mutating func adopt(_ inodes: some Sequence<UInt64>) {
+    mutating func setHostInodes(_ inodes: some Sequence<UInt64>) {
         var seen: Set<UInt64> = []
         shared = Set(inodes.filter { !seen.insert($0).inserted })
     }
@@ -35,7 +35,7 @@ struct RunLinkCounts {
     /// Returns whether to hard-link or bind-mount `file` into the view, or to wait.
     ///
     /// - Parameter file: a regular host file that the view doesn't show correctly yet.
-    mutating func advice(for name: SystemText, _ file: RunFile, at now: MonotonicTime) -> Advice {
+    mutating func strategy(for name: SystemText, _ file: RunFile, at now: MonotonicTime) -> Strategy {
         let isShared: Bool = hasSeveralNames(file.inode)
         // A file with one name in /run but a higher link count is already linked into some view, so there is no need to wait.
         guard isShared || file.linkCount == 1 else { return .link }

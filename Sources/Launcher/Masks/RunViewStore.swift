@@ -37,26 +37,26 @@ final class RunViewStore {
         staging = RunStaging(top + "/new")
         guard mkdir(entriesPath, 0o700) == 0 else { return nil }
         chmod(entriesPath, mode & 0o7777)
-        restoreMarks()
+        restoreSentinelFiles()
     }
 
     deinit { close(lock) }
 
-    var hasMarks: Bool { marks.allSatisfy { access("\(top)/\($0)", F_OK) == 0 } }
+    var hasSentinelFiles: Bool { marks.allSatisfy { access("\(top)/\($0)", F_OK) == 0 } }
 
-    func restoreMarks() {
+    func restoreSentinelFiles() {
         // Add sentinel files until one is listed before `run`. File systems list entries by age, in either direction, or by name hash.
         for name in marks { unlink("\(top)/\(name)") }
         marks = []
         for number in 0..<64 where number == 0 || isListedFirst("run") {
             let name: String = number == 0 ? "0" : "z\(number)"
             if mknod("\(top)/\(name)", S_IFREG | 0o600, 0) == 0 { marks.append(name) }
-            if number == 1, isListedFirst("run") { renew() }
+            if number == 1, isListedFirst("run") { makeEntriesNewest() }
         }
     }
 
     /// Renames the `run` directory and back, so that it is the newest entry on a file system that lists the oldest first.
-    private func renew() {
+    private func makeEntriesNewest() {
         let other: String = top + "/renewed"
         if rename(entriesPath, other) == 0 { rename(other, entriesPath) }
     }
@@ -74,7 +74,7 @@ final class RunViewStore {
     static func prefix(of instance: InstanceID) -> String { instance.bytes.prefix(8).hex + "-" }
 
     /// Deletes the views left by killed launches. The mounts inside a view don't exist in the caller's mount namespace.
-    static func sweep() {
+    static func removeAbandoned() {
         // Skip the cleanup while another launch is creating a view, which isn't locked yet. A later launch cleans up instead.
         guard Directory.isPrivate(path), let gate = lock(path, LOCK_EX | LOCK_NB) else { return }
         defer { close(gate) }

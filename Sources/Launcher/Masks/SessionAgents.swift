@@ -34,11 +34,11 @@ extension MaskPlan {
             + keyrings.map { ("gpg-agent", $0 + "/S.gpg-agent") }
         for (name, candidate) in candidates {
             var status = stat()
-            guard let (path, _) = MaskPlan.look(candidate), stat(path, &status) == 0,
+            guard let (path, _) = MaskPlan.realPathAndKind(candidate), stat(path, &status) == 0,
                 status.st_mode & S_IFMT == S_IFSOCK, status.st_uid == account.userID,
-                let mask = directories.first(where: { MaskPlan.holds($0, path) })
+                let mask = directories.first(where: { MaskPlan.containsPath($0, path) })
             else { continue }
-            let given = binds.first { MaskPlan.holds($0.target, path) }
+            let given = binds.first { MaskPlan.containsPath($0.target, path) }
             // Skip an agent in a directory that is listed under `sockets`, because that host directory is mounted unchanged.
             if let given, given.target != path { continue }
             if isCommand, given == nil { binds.append(Bind(path, at: path, isReadOnly: false)) }
@@ -49,7 +49,7 @@ extension MaskPlan {
 }
 
 /// The placeholder sockets on which init listens in place of the SSH and GPG agents that are hidden from the workload.
-struct AgentNotices {
+struct AgentPlaceholders {
     /// The hidden agents, keyed by listening socket, each with a descriptor of the socket's directory.
     private var waiting: [Int32: (agent: SessionAgent, directory: Int32)] = [:]
 
@@ -76,7 +76,7 @@ struct AgentNotices {
 
     /// Prints a hint after a program has connected to `listener`, and deletes that placeholder so that the program can start its
     /// own agent.
-    mutating func tell(_ listener: Int32) {
+    mutating func handleConnection(_ listener: Int32) {
         guard let (agent, directory) = waiting.removeValue(forKey: listener) else { return }
         StandardStreams.printError(
             "the session's \(agent.name) is hidden from a workload that has a name or publishes a port; "

@@ -11,11 +11,11 @@ final class WorkloadMounts {
     private(set) var parts: [Int32] = []
 
     private let outer: Int32
-    private let gate: RunGate
+    private let gate: RunOpenInterceptor
     private var trees: [MaskedTree] = []
 
     /// Builds all mount trees, and leaves the calling process in the mount namespace of the workload's first program.
-    init(_ plan: LaunchPlan, gate: RunGate) throws(LaunchFailure) {
+    init(_ plan: LaunchPlan, gate: RunOpenInterceptor) throws(LaunchFailure) {
         self.plan = plan
         self.gate = gate
         // Raise the descriptor limit temporarily, because each entry of /run may need one. The program inherits the original limit.
@@ -25,34 +25,36 @@ final class WorkloadMounts {
         var raised = rlimit(rlim_cur: limit.rlim_max, rlim_max: limit.rlim_max)
         setrlimit(resource, &raised)
         defer { setrlimit(resource, &limit) }
-        try MountSetup.follow()
-        for memory in plan.sharedMemory { try MountSetup.mountMemory(at: memory.path, bytes: memory.bytes) }
-        if let image = plan.image { try ImageMounts.takeNames(of: image) }
-        try MountSetup.mountProcesses { ProcessIDs.begin(launcher: plan.launcher) }
-        hasOwnDevices = MountSetup.mountDevices()
-        outer = try ProgramNamespace.own("mnt")
+        try MountSetup.makeMountsSlaves()
+        for memory in plan.sharedMemory { try MountSetup.mountTmpfs(at: memory.path, bytes: memory.bytes) }
+        if let image = plan.image { try ImageMounts.isolateHostNameAndIPC(of: image) }
+        try MountSetup.mountProc { ProcessIDs.setNextPID(launcher: plan.launcher) }
+        hasOwnDevices = MountSetup.mountSysfs()
+        outer = try ProgramNamespace.openCurrent("mnt")
         for part in plan.parts {
             do throws(LaunchFailure) { try makeTree(of: part.image) } catch {
                 throw LaunchFailure("\(part.name): \(error.what)", fix: error.fix)
             }
-            parts.append(try ProgramNamespace.own("mnt"))
+            parts.append(try ProgramNamespace.openCurrent("mnt"))
             try MountSetup.enter(outer)
         }
         try makeTree(of: plan.image)
     }
 
     private func makeTree(of image: ImagePlan?) throws(LaunchFailure) {
-        try MountSetup.enterCopy()
+        try MountSetup.unshareMountNamespace()
         let count: Int = trees.count
         if let image {
             try ImageMounts(image: image, mounts: self).apply()
         } else {
             // Create /etc/resolv.conf if the host lacks it, because the workload's version needs a mount point.
-            if !Directories.isLink("/etc/resolv.conf") { _ = try MountSetup.place(for: "/etc/resolv.conf") }
+            if !Directories.isLink("/etc/resolv.conf") {
+                _ = try MountSetup.fileMountPoint(for: "/etc/resolv.conf")
+            }
             try prepareTree(of: "/", access: .following).start(
                 at: try checked(open("/", Int32(MESH_PLACE_ONLY) | O_CLOEXEC), "cannot open /"))
         }
-        if trees.count > count { try MountSetup.share() }
+        if trees.count > count { try MountSetup.makeMountsShared() }
     }
 
     /// Prepares the masks for the host directory `source`. Must be called while the host's files are still visible.
@@ -67,8 +69,8 @@ final class WorkloadMounts {
 
     /// Returns a monitor that keeps the masks up to date, or nil if no tree needs masks. Call this after the workload's first
     /// process has started.
-    func follow() throws(LaunchFailure) -> HostFollower? {
-        guard trees.isEmpty else { return try HostFollower(trees, outer: outer, gate: gate, plan) }
+    func makeHostMonitor() throws(LaunchFailure) -> HostChangeMonitor? {
+        guard trees.isEmpty else { return try HostChangeMonitor(trees, outer: outer, gate: gate, plan) }
         close(outer)
         return nil
     }

@@ -4,15 +4,15 @@ import Glibc
 import SystemIO
 import Workloads
 
-extension IdentityPlan {
+extension IDMappingPlan {
     /// Returns the ID mapping that the `user` setting requires when the launcher runs as `account`.
     static func choose(
         _ user: WorkloadConfiguration.User, account: Account
-    ) throws(LaunchFailure) -> IdentityPlan {
+    ) throws(LaunchFailure) -> IDMappingPlan {
         let isRoot = account.userID == 0
         switch user {
-        case .automatic: return isRoot ? try wholeRange() : keep(account)
-        case .keep: return keep(account)
+        case .automatic: return isRoot ? try wholeRange() : keepingCallerIDs(account)
+        case .keep: return keepingCallerIDs(account)
         case .root: return isRoot ? try wholeRange() : try subordinate(account)
         case .named(let name):
             // A root launcher has already switched to the named user, so any other account is an error.
@@ -21,51 +21,51 @@ extension IdentityPlan {
                     "\(account.name) cannot run a workload as user \(name)",
                     fix: "start mesh-launch as root, or as \(name)")
             }
-            return keep(account)
+            return keepingCallerIDs(account)
         }
     }
 
     /// Returns the ID mapping for a program in an image, which may run as any of the image's users.
     ///
     /// - Parameter hasOneOwner: whether the image was unpacked without subordinate IDs, so that one user owns all its files.
-    static func ofImage(
+    static func forImage(
         _ account: Account, user: ImageUser, hasOneOwner: Bool
-    ) throws(LaunchFailure) -> IdentityPlan {
+    ) throws(LaunchFailure) -> IDMappingPlan {
         if account.userID == 0 { return try wholeRange() }
         guard hasOneOwner else { return try subordinate(account) }
-        return alone(account, as: user.userID, group: user.groupID)
+        return singleID(account, as: user.userID, group: user.groupID)
     }
 
     /// Returns the ID mapping for working with images' files, which includes all IDs available to `account`.
-    static func ofFiles(_ account: Account) throws(LaunchFailure) -> IdentityPlan {
+    static func forImageFiles(_ account: Account) throws(LaunchFailure) -> IDMappingPlan {
         if account.userID == 0 { return try wholeRange() }
         let hasMapper = ["newuidmap", "newgidmap"].allSatisfy {
-            if case .found = Programs.search(SystemText($0)) { true } else { false }
+            if case .found = ExecutableLocator.search(SystemText($0)) { true } else { false }
         }
         let plan = hasMapper ? try? subordinate(account) : nil
-        return plan ?? alone(account, as: 0, group: 0)
+        return plan ?? singleID(account, as: 0, group: 0)
     }
 
-    private static func alone(_ account: Account, as user: UInt32, group: UInt32) -> IdentityPlan {
-        var plan = keep(user: account.userID, group: account.groupID)
+    private static func singleID(_ account: Account, as user: UInt32, group: UInt32) -> IDMappingPlan {
+        var plan = keepingCallerIDs(user: account.userID, group: account.groupID)
         plan.innerUsers = [Extent(user, 0, 1)]
         plan.innerGroups = [Extent(group, 0, 1)]
         plan.isKept = false
         return plan
     }
 
-    private static func keep(_ account: Account) -> IdentityPlan {
-        keep(user: account.userID, group: account.groupID)
+    private static func keepingCallerIDs(_ account: Account) -> IDMappingPlan {
+        keepingCallerIDs(user: account.userID, group: account.groupID)
     }
 
-    private static func wholeRange() throws(LaunchFailure) -> IdentityPlan {
+    private static func wholeRange() throws(LaunchFailure) -> IDMappingPlan {
         guard let users = FileBytes.text("/proc/self/uid_map").flatMap({ extents($0) }),
             let groups = FileBytes.text("/proc/self/gid_map").flatMap({ extents($0) })
         else { throw LaunchFailure("cannot read /proc/self/uid_map", fix: "mount /proc") }
         return wholeRange(users: users, groups: groups)
     }
 
-    private static func subordinate(_ account: Account) throws(LaunchFailure) -> IdentityPlan {
+    private static func subordinate(_ account: Account) throws(LaunchFailure) -> IDMappingPlan {
         func ranges(_ path: String) throws(LaunchFailure) -> [SubordinateRange] {
             let ranges = SubordinateRange.parse(
                 FileBytes.text(path) ?? "", name: account.name, userID: account.userID)

@@ -3,25 +3,25 @@
 import Glibc
 import SystemIO
 
-extension IdentityPlan {
+extension IDMappingPlan {
     /// Writes the ID maps of the outer user namespace (A), which `process` is in. The caller must be in the parent namespace.
-    func write(_ process: pid_t) throws(LaunchFailure) {
+    func writeOuterMaps(_ process: pid_t) throws(LaunchFailure) {
         switch writer {
         case .anybody, .launcher:
             // A non-root user may write gid_map only after setgroups(2) has been disabled.
-            if writer == .anybody { try IdentityPlan.set("/proc/\(process)/setgroups", to: "deny") }
-            try IdentityPlan.set("/proc/\(process)/uid_map", to: IdentityPlan.text(users))
-            try IdentityPlan.set("/proc/\(process)/gid_map", to: IdentityPlan.text(groups))
+            if writer == .anybody { try IDMappingPlan.set("/proc/\(process)/setgroups", to: "deny") }
+            try IDMappingPlan.set("/proc/\(process)/uid_map", to: IDMappingPlan.mapFileText(users))
+            try IDMappingPlan.set("/proc/\(process)/gid_map", to: IDMappingPlan.mapFileText(groups))
         case .subordinate:
-            try IdentityPlan.runMapper("newuidmap", process, users)
-            try IdentityPlan.runMapper("newgidmap", process, groups)
+            try IDMappingPlan.runMapper("newuidmap", process, users)
+            try IDMappingPlan.runMapper("newgidmap", process, groups)
         }
     }
 
     /// Writes the ID maps of the inner user namespace (B). The caller must be in the outer namespace (A), with its capabilities.
-    func writeInner(_ process: pid_t) throws(LaunchFailure) {
-        try IdentityPlan.set("/proc/\(process)/uid_map", to: IdentityPlan.text(innerUsers))
-        try IdentityPlan.set("/proc/\(process)/gid_map", to: IdentityPlan.text(innerGroups))
+    func writeInnerMaps(_ process: pid_t) throws(LaunchFailure) {
+        try IDMappingPlan.set("/proc/\(process)/uid_map", to: IDMappingPlan.mapFileText(innerUsers))
+        try IDMappingPlan.set("/proc/\(process)/gid_map", to: IDMappingPlan.mapFileText(innerGroups))
     }
 
     private static func set(_ path: String, to value: String) throws(LaunchFailure) {
@@ -43,7 +43,7 @@ extension IdentityPlan {
     private static func runMapper(
         _ program: String, _ process: pid_t, _ extents: [Extent]
     ) throws(LaunchFailure) {
-        guard case .found(let path) = Programs.search(SystemText(program)) else {
+        guard case .found(let path) = ExecutableLocator.search(SystemText(program)) else {
             throw LaunchFailure(
                 "user: root needs \(program), which isn't installed", fix: "install the package uidmap")
         }

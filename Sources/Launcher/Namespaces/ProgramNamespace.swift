@@ -17,7 +17,7 @@ import SystemIO
 
 struct ProgramNamespace {
     /// An image's mount tree before its mounts are locked.
-    struct Tree {
+    struct MountTree {
         /// A descriptor of the tree's mount namespace, which the outer user namespace owns.
         let mounts: Int32
         /// The mount points of volumes below /proc, which a fresh /proc would hide.
@@ -38,7 +38,7 @@ struct ProgramNamespace {
     ///   - user: the workload's user namespace (B), or nil for the workload's first process, which creates it.
     ///   - body: runs in the child after the setup.
     static func start(
-        in tree: Tree, user: Int32?, _ body: () -> Never
+        in tree: MountTree, user: Int32?, _ body: () -> Never
     ) throws(LaunchFailure) -> (process: pid_t, namespace: ProgramNamespace) {
         let (own, childs) = try Packet.pair()
         defer { close(own) }
@@ -66,7 +66,7 @@ struct ProgramNamespace {
 
     /// Forks an additional process into this PID namespace. Returns its PID in the parent, and 0 in the child.
     func fork() throws(LaunchFailure) -> pid_t {
-        let own: Int32 = try ProgramNamespace.own("pid")
+        let own: Int32 = try ProgramNamespace.openCurrent("pid")
         defer { close(own) }
         try checked(mesh_enter_namespace(processes, 0), "cannot enter the program's PID namespace")
         let child: pid_t = mesh_clone(0, SIGCHLD)
@@ -87,17 +87,17 @@ struct ProgramNamespace {
     }
 
     /// Opens the calling process's namespace of the given type, such as `mnt` or `pid`.
-    static func own(_ name: String) throws(LaunchFailure) -> Int32 {
+    static func openCurrent(_ name: String) throws(LaunchFailure) -> Int32 {
         try checked(open("/proc/self/ns/\(name)", O_RDONLY | O_CLOEXEC), "cannot open the \(name) namespace")
     }
 
-    private static func enter(_ tree: Tree, user: Int32?, tell channel: Int32) {
+    private static func enter(_ tree: MountTree, user: Int32?, tell channel: Int32) {
         do throws(LaunchFailure) {
             try checked(mesh_enter_namespace(tree.mounts, 0), "cannot enter the image's file system")
-            try MountSetup.enterCopy()
+            try MountSetup.unshareMountNamespace()
             // Stop outward propagation, so that the new /proc doesn't appear in the image's tree, whose mounts may be shared.
-            try MountSetup.follow()
-            try mountProcesses(keeping: tree.processFiles)
+            try MountSetup.makeMountsSlaves()
+            try remountProc(keeping: tree.processFiles)
             if let user {
                 try checked(mesh_enter_namespace(user, 0), "cannot enter the workload's namespaces")
             } else {
@@ -107,7 +107,7 @@ struct ProgramNamespace {
                 }
             }
             try checked(mesh_unshare(Int32(MESH_NEW_MOUNTS)), "cannot copy the mounts")
-            let descriptors: [Int32] = [try own("pid"), try own("mnt")]
+            let descriptors: [Int32] = [try openCurrent("pid"), try openCurrent("mnt")]
             Packet.send([0], descriptors: descriptors, to: channel)
             for descriptor in descriptors + [channel] { close(descriptor) }
         } catch {
@@ -116,10 +116,10 @@ struct ProgramNamespace {
         }
     }
 
-    private static func mountProcesses(keeping paths: [String]) throws(LaunchFailure) {
+    private static func remountProc(keeping paths: [String]) throws(LaunchFailure) {
         var trees: [Int32] = []
         for path in paths { trees.append(try checked(mesh_open_tree(path, 1), "cannot bind-mount \(path)")) }
-        try MountSetup.mountProcesses()
+        try MountSetup.mountProc()
         for (path, tree) in zip(paths, trees) {
             try checked(mesh_move_mount(tree, path), "cannot mount a volume at \(path)")
             close(tree)

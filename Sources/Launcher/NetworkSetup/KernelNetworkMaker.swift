@@ -17,7 +17,7 @@ final class KernelNetworkMaker: NetworkMaker {
 
     init() {}
 
-    func enterNew(_ space: NetworkPlan.Space) throws(LaunchFailure) {
+    func enterNewNamespace(_ space: NetworkPlan.Namespace) throws(LaunchFailure) {
         try checked(mesh_unshare(Int32(MESH_NEW_NETWORK)), "cannot create a network namespace") {
             switch $0 {
             case ENOSPC: "raise the sysctl user.max_net_namespaces"
@@ -57,7 +57,7 @@ final class KernelNetworkMaker: NetworkMaker {
         let peerIndex: Int32 = try workloadNetlink!.addVeth(
             NetworkPlan.workloadDevice, peer: NetworkPlan.meshDevice, mtu: NetworkPlan.vethMTU,
             peerNamespace: mesh)
-        meshNetlink!.know(NetworkPlan.meshDevice, index: peerIndex)
+        meshNetlink!.cacheIndex(NetworkPlan.meshDevice, index: peerIndex)
         workloadNetlink!.allowPackets(ofBytes: NetworkPlan.vethPacketBytes, on: NetworkPlan.workloadDevice)
         meshNetlink!.allowPackets(ofBytes: NetworkPlan.vethPacketBytes, on: NetworkPlan.meshDevice)
     }
@@ -67,7 +67,7 @@ final class KernelNetworkMaker: NetworkMaker {
             mesh_open_tap(NetworkPlan.tapDevice(besideVeth: mesh >= 0)), "cannot open /dev/net/tun")
     }
 
-    func perform(_ placed: NetworkPlan.Placed) throws(LaunchFailure) {
+    func perform(_ placed: NetworkPlan.NamespacedStep) throws(LaunchFailure) {
         switch placed.space {
         case .workload: try KernelNetworkMaker.perform(placed.step, workloadNetlink!)
         case .mesh: try KernelNetworkMaker.perform(placed.step, meshNetlink!)
@@ -78,15 +78,15 @@ final class KernelNetworkMaker: NetworkMaker {
         _ step: NetworkPlan.Step, _ netlink: RouteNetlink
     ) throws(LaunchFailure) {
         switch step {
-        case .up(let device): try netlink.change(device, up: true)
-        case .mtu(let device, let bytes): try netlink.change(device, mtu: bytes)
+        case .up(let device): try netlink.configureLink(device, up: true)
+        case .mtu(let device, let bytes): try netlink.configureLink(device, mtu: bytes)
         case .address(let prefix, let device): try netlink.add(prefix, to: device)
         case .route(let route): try netlink.add(route)
         case .portProxyRule(let source): try netlink.addPortProxyRule(from: source)
         }
     }
 
-    func abandon(_ space: NetworkPlan.Space) {
+    func releaseNamespace(_ space: NetworkPlan.Namespace) {
         switch space {
         case .workload:
             workloadNetlink = nil
@@ -106,8 +106,8 @@ final class KernelNetworkMaker: NetworkMaker {
     /// Closes all descriptors and netlink sockets, because a copy inherited by a child would keep a namespace alive after the
     /// launcher exits.
     func closeAll() {
-        abandon(.workload)
-        abandon(.mesh)
+        releaseNamespace(.workload)
+        releaseNamespace(.mesh)
         if tap >= 0 { close(tap) }
         tap = -1
     }

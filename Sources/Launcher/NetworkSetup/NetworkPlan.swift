@@ -35,7 +35,7 @@ import Primitives
 import Workloads
 
 package struct NetworkPlan: Equatable, Sendable {
-    package enum Space: Hashable, Sendable { case workload, mesh }
+    package enum Namespace: Hashable, Sendable { case workload, mesh }
 
     /// A sysctl: a file under /proc/sys, which applies to the network namespace of the process that writes it.
     package struct Setting: Equatable, Sendable {
@@ -69,8 +69,8 @@ package struct NetworkPlan: Equatable, Sendable {
         case portProxyRule(AddressPrefix)
     }
 
-    package struct Placed: Equatable, Sendable {
-        package var space: Space
+    package struct NamespacedStep: Equatable, Sendable {
+        package var space: Namespace
         package var step: Step
     }
 
@@ -86,18 +86,18 @@ package struct NetworkPlan: Equatable, Sendable {
     /// fe80::1
     package static let meshGatewayV6 = IPAddress(high: 0xFE80 << 48, low: 1)
 
-    package var steps: [Placed]
+    package var steps: [NamespacedStep]
     /// The steps that configure IPv6. They run last, and if one fails the workload has no IPv6.
-    package var stepsOfIPv6: [Placed]
+    package var stepsOfIPv6: [NamespacedStep]
 
     /// The local routes for the addresses that represent outside clients to an IPv6-only listener. Each may fail, as eth0's does
     /// with slirp.
-    package static let substitutesOfIPv6: [Placed] = [("lo", 0), (workloadDevice, 2048)].map {
+    package static let substitutesOfIPv6: [NamespacedStep] = [("lo", 0), (workloadDevice, 2048)].map {
         device, metric in
         let route = Route(
             destination: AddressPrefix(SubstituteAddresses.baseV6, 120), device: device, isLocal: true,
             isInMainTable: false, metric: UInt32(metric))
-        return Placed(space: .workload, step: .route(route))
+        return NamespacedStep(space: .workload, step: .route(route))
     }
 
     /// Plans the networks of a workload.
@@ -106,10 +106,11 @@ package struct NetworkPlan: Equatable, Sendable {
     ///   - datapath: `veth` or `slirp`.
     ///   - own: the workload's virtual IPs.
     package init(
-        datapath: WorkloadConfiguration.Datapath, own: OwnAddress, hasTAP: Bool, hasPortProxy: Bool = false
+        datapath: WorkloadConfiguration.Datapath, own: WorkloadAddresses, hasTAP: Bool,
+        hasPortProxy: Bool = false
     ) {
         let source = IPAddress(v4: own.v4)
-        steps = [Placed(space: .workload, step: .up("lo"))]
+        steps = [NamespacedStep(space: .workload, step: .up("lo"))]
         if datapath == .veth { steps += NetworkPlan.veth(source, own.ranges) }
         if hasTAP {
             let gateway = IPAddress(v4: own.ranges.own.gateway.number)
@@ -132,13 +133,13 @@ package struct NetworkPlan: Equatable, Sendable {
                 let route = Route(
                     destination: local, device: device, source: source, isLocal: true, isInMainTable: false,
                     metric: UInt32(metric))
-                steps.append(Placed(space: .workload, step: .route(route)))
+                steps.append(NamespacedStep(space: .workload, step: .route(route)))
             }
         }
         stepsOfIPv6 = datapath == .veth ? own.v6.map(NetworkPlan.ipv6) ?? [] : []
     }
 
-    private static func veth(_ own: IPAddress, _ ranges: LaunchRanges) -> [Placed] {
+    private static func veth(_ own: IPAddress, _ ranges: LaunchRanges) -> [NamespacedStep] {
         var mesh: [Step] = [
             .up("lo"), .address(AddressPrefix(meshGateway), meshDevice), .up(meshDevice),
             .route(Route(destination: AddressPrefix(own), device: meshDevice)),
@@ -153,27 +154,27 @@ package struct NetworkPlan: Equatable, Sendable {
             workload.append(
                 .route(Route(destination: peers, gateway: meshGateway, device: workloadDevice, source: own)))
         }
-        return mesh.map { Placed(space: .mesh, step: $0) }
-            + workload.map { Placed(space: .workload, step: $0) }
+        return mesh.map { NamespacedStep(space: .mesh, step: $0) }
+            + workload.map { NamespacedStep(space: .workload, step: $0) }
     }
 
-    private static let portProxy: [Placed] = {
+    private static let portProxy: [NamespacedStep] = {
         let address = AddressPrefix(PortProxyAddress.v4)
         let all = AddressPrefix(IPAddress(v4: 0), 0)
         return [
-            Placed(space: .mesh, step: .route(Route(destination: address, device: meshDevice))),
-            Placed(space: .mesh, step: .route(Route(destination: all, device: "lo", isLocal: true))),
-            Placed(space: .workload, step: .address(address, workloadDevice)),
-            Placed(
+            NamespacedStep(space: .mesh, step: .route(Route(destination: address, device: meshDevice))),
+            NamespacedStep(space: .mesh, step: .route(Route(destination: all, device: "lo", isLocal: true))),
+            NamespacedStep(space: .workload, step: .address(address, workloadDevice)),
+            NamespacedStep(
                 space: .workload,
                 step: .route(
                     Route(destination: all, gateway: meshGateway, device: workloadDevice, isOfPortRelay: true)
                 )),
-            Placed(space: .workload, step: .portProxyRule(address)),
+            NamespacedStep(space: .workload, step: .portProxyRule(address)),
         ]
     }()
 
-    private static func tap(besideVeth: Bool, _ own: IPAddress, _ gateway: IPAddress) -> [Placed] {
+    private static func tap(besideVeth: Bool, _ own: IPAddress, _ gateway: IPAddress) -> [NamespacedStep] {
         let device = tapDevice(besideVeth: besideVeth)
         let all = AddressPrefix(IPAddress(v4: 0), 0)
         let halves = [AddressPrefix(IPAddress(v4: 0), 1), AddressPrefix(IPAddress(v4: 1 << 31), 1)]
@@ -196,26 +197,27 @@ package struct NetworkPlan: Equatable, Sendable {
             steps.append(
                 .route(Route(destination: all, gateway: meshGateway, device: workloadDevice, source: own)))
         }
-        return steps.map { Placed(space: .workload, step: $0) }
+        return steps.map { NamespacedStep(space: .workload, step: $0) }
     }
 
     /// Returns the steps that configure IPv6. They require both ends of the veth pair to be up.
-    private static func ipv6(_ own: IPAddress) -> [Placed] {
+    private static func ipv6(_ own: IPAddress) -> [NamespacedStep] {
         let network = own.high & ~0xFFFF
         let lower = AddressPrefix(IPAddress(high: network, low: 0), 49)
         let upper = AddressPrefix(IPAddress(high: network | 0x8000, low: 0), 49)
         return [
-            Placed(space: .mesh, step: .address(AddressPrefix(meshGatewayV6), meshDevice)),
-            Placed(
+            NamespacedStep(space: .mesh, step: .address(AddressPrefix(meshGatewayV6), meshDevice)),
+            NamespacedStep(
                 space: .mesh,
                 step: .route(Route(destination: AddressPrefix(own), device: meshDevice))),
-            Placed(space: .mesh, step: .route(Route(destination: lower, device: "lo", isLocal: true))),
-            Placed(space: .workload, step: .address(AddressPrefix(own), workloadDevice)),
-            Placed(
+            NamespacedStep(
+                space: .mesh, step: .route(Route(destination: lower, device: "lo", isLocal: true))),
+            NamespacedStep(space: .workload, step: .address(AddressPrefix(own), workloadDevice)),
+            NamespacedStep(
                 space: .workload,
                 step: .route(
                     Route(destination: lower, gateway: meshGatewayV6, device: workloadDevice))),
-            Placed(
+            NamespacedStep(
                 space: .workload,
                 step: .route(
                     Route(
@@ -227,7 +229,7 @@ package struct NetworkPlan: Equatable, Sendable {
     /// Returns the sysctls to set in a network namespace before any device is created in it.
     ///
     /// - Parameter pingGroups: group IDs in the outer user namespace (A).
-    package static func settings(_ space: Space, pingGroups: ClosedRange<UInt32>) -> [Setting] {
+    package static func settings(_ space: Namespace, pingGroups: ClosedRange<UInt32>) -> [Setting] {
         // Reset the forwarding and per-device settings that a new namespace inherits from the host. The ends of the veth pair
         // share no subnet, so hardening such as arp_ignore=2 would disconnect them.
         let inherited: [Setting] = ["all", "default"].flatMap { devices in

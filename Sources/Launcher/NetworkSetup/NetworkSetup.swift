@@ -3,26 +3,26 @@
 import SystemIO
 import Workloads
 
-/// The kernel operations that network setup needs. `enterNew` moves the process into a new network namespace, to which later
+/// The kernel operations that network setup needs. `enterNewNamespace` moves the process into a new network namespace, to which later
 /// calls, such as setting sysctls and creating the TAP, apply.
 protocol NetworkMaker {
-    mutating func enterNew(_ space: NetworkPlan.Space) throws(LaunchFailure)
+    mutating func enterNewNamespace(_ space: NetworkPlan.Namespace) throws(LaunchFailure)
     /// Writes a sysctl. Returns false if it is optional and couldn't be set.
     @discardableResult
     mutating func set(_ setting: NetworkPlan.Setting) throws(LaunchFailure) -> Bool
     /// Connects the two network namespaces with a veth pair. The process must be in the workload's namespace.
     mutating func makeVeth() throws(LaunchFailure)
     mutating func makeTAP() throws(LaunchFailure)
-    mutating func perform(_ placed: NetworkPlan.Placed) throws(LaunchFailure)
+    mutating func perform(_ placed: NetworkPlan.NamespacedStep) throws(LaunchFailure)
     /// Releases a network namespace that turned out not to be needed.
-    mutating func abandon(_ space: NetworkPlan.Space)
+    mutating func releaseNamespace(_ space: NetworkPlan.Namespace)
 }
 
 enum NetworkSetup {
     /// Creates a workload's network namespaces, and returns the datapath and features that were actually set up.
     static func make(
-        _ wanted: WorkloadConfiguration.Datapath, own: OwnAddress, pingGroups: ClosedRange<UInt32>,
-        hasPortProxy: Bool = false, host: HostSettings = HostSettings(), by maker: inout some NetworkMaker
+        _ wanted: WorkloadConfiguration.Datapath, own: WorkloadAddresses, pingGroups: ClosedRange<UInt32>,
+        hasPortProxy: Bool = false, host: HostSysctls = HostSysctls(), by maker: inout some NetworkMaker
     ) throws(LaunchFailure) -> SidecarNetwork {
         var network = SidecarNetwork(datapath: .slirp, hasTAP: true, hasIPv6: false)
         if wanted != .slirp { _ = try enter(.mesh, pingGroups, hasVeth: true, &maker) }
@@ -37,7 +37,7 @@ enum NetworkSetup {
                         error.description,
                         fix: "use --datapath slirp, or \(HostKind.current.advice(forModule: "veth"))")
                 }
-                maker.abandon(.mesh)
+                maker.releaseNamespace(.mesh)
             }
         }
         for setting in host.settings(on: network.datapath) { try maker.set(setting) }
@@ -56,10 +56,10 @@ enum NetworkSetup {
 
     /// Enters a new network namespace and sets its sysctls. Returns whether the kernel supports IPv6, or false if `hasVeth` is false.
     private static func enter(
-        _ space: NetworkPlan.Space, _ pingGroups: ClosedRange<UInt32>, hasVeth: Bool,
+        _ space: NetworkPlan.Namespace, _ pingGroups: ClosedRange<UInt32>, hasVeth: Bool,
         _ maker: inout some NetworkMaker
     ) throws(LaunchFailure) -> Bool {
-        try maker.enterNew(space)
+        try maker.enterNewNamespace(space)
         for setting in NetworkPlan.settings(space, pingGroups: pingGroups) { try maker.set(setting) }
         guard hasVeth else { return false }
         var hasAll = true
@@ -87,7 +87,7 @@ enum NetworkSetup {
 
     /// Performs `steps`, and returns false at the first one that fails. A kernel may support IPv6 but forbid its use.
     private static func performAll(
-        _ steps: [NetworkPlan.Placed], _ maker: inout some NetworkMaker
+        _ steps: [NetworkPlan.NamespacedStep], _ maker: inout some NetworkMaker
     ) -> Bool {
         do throws(LaunchFailure) {
             for placed in steps { try maker.perform(placed) }

@@ -49,14 +49,14 @@ final class RouteNetlink {
             result = rtnl_link_add(socket, link, NLM_F_CREATE | NLM_F_EXCL)
         }
         try RouteNetlink.check(result, "cannot create the veth pair \(name), \(peer)")
-        know(name, index: index)
+        cacheIndex(name, index: index)
         return index + 1
     }
 
     /// Caches a device's interface index, to avoid querying the kernel.
-    func know(_ device: String, index: Int32) { indexes[device] = index }
+    func cacheIndex(_ device: String, index: Int32) { indexes[device] = index }
 
-    func change(_ device: String, up: Bool = false, mtu: UInt32? = nil) throws(LaunchFailure) {
+    func configureLink(_ device: String, up: Bool = false, mtu: UInt32? = nil) throws(LaunchFailure) {
         let index = try index(of: device)
         guard let link = rtnl_link_alloc(), let wanted = rtnl_link_alloc() else {
             throw RouteNetlink.outOfMemory

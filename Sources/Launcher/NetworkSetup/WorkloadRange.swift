@@ -30,7 +30,7 @@ enum WorkloadRange {
                 throw LaunchFailure("\(LaunchRanges.variable): \(error)", fix: "")
             }
         }
-        choice.hostNetworks = ownNetworks() + routes(FileBytes.text("/proc/net/route") ?? "")
+        choice.hostNetworks = hostInterfaceNetworks() + routes(FileBytes.text("/proc/net/route") ?? "")
         let ranges = choice.ranges
         guard keeps, configuration.isNamed, ranges.own != choice.kept else { return ranges }
         if let kept = choice.kept, configuration.network.addresses == .automatic {
@@ -58,7 +58,7 @@ enum WorkloadRange {
     }
 
     /// Returns the IPv4 networks of the host's devices, whose routes may be in other tables, or absent while a device is down.
-    private static func ownNetworks() -> [IPNetwork] {
+    private static func hostInterfaceNetworks() -> [IPNetwork] {
         var list: UnsafeMutablePointer<ifaddrs>?
         guard getifaddrs(&list) == 0, let first = list else { return [] }
         defer { freeifaddrs(first) }

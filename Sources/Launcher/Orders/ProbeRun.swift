@@ -18,15 +18,17 @@ struct ProbeRun {
     /// Runs the probe and exits: with 0 if healthy, otherwise with 1 after printing the reason to stdout. The client enforces the
     /// timeout.
     func run() -> Never {
-        if let reason = reason() {
+        if let reason = failureReason() {
             StandardStreams.write(Array("\(reason)\n".utf8), to: 1)
             _exit(1)
         }
         _exit(0)
     }
 
-    private func reason() -> String? {
-        if probe.path == nil, let listeners = listeners() { return ProbeRun.judge(listeners, of: probe.port) }
+    private func failureReason() -> String? {
+        if probe.path == nil, let listeners = listeners() {
+            return ProbeRun.diagnose(listeners, of: probe.port)
+        }
         guard let connection = connect() else { return "port \(probe.port): \(errorText(errno))" }
         defer { close(connection) }
         guard let path = probe.path else { return nil }
@@ -38,7 +40,7 @@ struct ProbeRun {
             $0.count >= ProbeRun.lineBytesMaximum || $0.contains(UInt8(ascii: "\n"))
         }
         if let code = call.sendFailure { return "port \(probe.port): \(errorText(code))" }
-        return ProbeRun.judge(Array(call.received.prefix(ProbeRun.lineBytesMaximum)))
+        return ProbeRun.diagnose(Array(call.received.prefix(ProbeRun.lineBytesMaximum)))
     }
 
     /// Returns the listening sockets for the port from the kernel's socket table, or nil if that is unavailable. This avoids
@@ -59,14 +61,14 @@ struct ProbeRun {
     }
 
     /// Returns why a port with these listeners is unhealthy, or nil if it is healthy.
-    static func judge(_ listeners: [mesh_listener], of port: UInt16) -> String? {
+    static func diagnose(_ listeners: [mesh_listener], of port: UInt16) -> String? {
         if listeners.isEmpty { return "port \(port): \(errorText(ECONNREFUSED))" }
         let isStuck = listeners.allSatisfy { $0.is_full != 0 }
         return isStuck ? "port \(port): not accepting connections (listen queue is full)" : nil
     }
 
     /// Returns why an HTTP response is unhealthy, or nil if its status is a success or redirect.
-    static func judge(_ answer: [UInt8]) -> String? {
+    static func diagnose(_ answer: [UInt8]) -> String? {
         let head = HTTPMessageHead(parsing: answer)
         guard let status = head.status else {
             return answer.isEmpty ? "no HTTP response" : "invalid HTTP response"

@@ -57,22 +57,22 @@ struct ProgramGroup {
     var descriptors: [Int32] { members.flatMap { [$0.connection] + ($0.log?.readers ?? []) } }
 
     /// The next deadline, in nanoseconds.
-    var next: UInt64? { programs.nextDeadline?.nanoseconds }
+    var nextDeadline: UInt64? { programs.nextDeadline?.nanoseconds }
 
     /// The workload's wait status, once it has ended.
     var outcome: Int32? { programs.outcome }
 
-    mutating func take(_ descriptor: Int32) {
+    mutating func handleReadable(_ descriptor: Int32) {
         for index in members.indices {
-            if members[index].connection == descriptor { takeReport(index) }
+            if members[index].connection == descriptor { readReport(index) }
             for stream in 0...1 where members[index].log?.readers[stream] == descriptor {
-                members[index].log?.take(stream)
+                members[index].log?.readStream(stream)
             }
         }
     }
 
     /// Starts and signals programs as `ProgramSupervisor` directs, until nothing more is due.
-    mutating func act() {
+    mutating func performDueActions() {
         // Repeat, because starting one program may unblock another.
         while true {
             let orders = programs.dueActions(at: MonotonicTime.current())
@@ -89,7 +89,7 @@ struct ProgramGroup {
     /// Forwards a signal that the launcher received to every running program.
     ///
     /// - Parameter isLast: if true, no more programs are started afterwards.
-    mutating func pass(_ number: Int32, isLast: Bool) {
+    mutating func forwardSignal(_ number: Int32, isLast: Bool) {
         signal(number)
         if isLast { programs.beginStopping() }
     }
@@ -108,14 +108,14 @@ struct ProgramGroup {
             if members[index].input == nil {
                 members[index].input = try OpenInput.descriptor(for: programs.entries[index].program.name)
             }
-            members[index].connection = try order(index)
+            members[index].connection = try requestStart(index)
             programs.programStarted(index, at: MonotonicTime.current())
-            noteStandings()
-        } catch { ended(index, ExitCode.ownFailure << 8, "failed to start: \(error)") }
+            saveStatuses()
+        } catch { handleExit(index, ExitCode.ownFailure << 8, "failed to start: \(error)") }
     }
 
     /// Asks init to start the program at `index`, and returns the connection on which init reports its exit.
-    private func order(_ index: Int) throws(LaunchFailure) -> Int32 {
+    private func requestStart(_ index: Int) throws(LaunchFailure) -> Int32 {
         let program = programs.entries[index].program
         var order = ProgramExecRequest(words: program.command.map { Array($0.utf8) })
         if program.hasImage {
@@ -137,7 +137,7 @@ struct ProgramGroup {
         for end in [own, inits] { Descriptors.makeNonBlocking(end) }
         let streams = [members[index].input ?? null] + (members[index].log?.writers ?? [1, 2])
         guard null >= 0, file >= 0, write(file, bytes, bytes.count) == bytes.count,
-            Packet.send(InitOrder.serve.encoded(), descriptors: [inits], to: channel),
+            Packet.send(InitCommand.serve.encoded(), descriptors: [inits], to: channel),
             Packet.send(ProgramControlMessage.begin.encoded(), descriptors: [file] + streams, to: own)
         else {
             let code = errno
@@ -148,17 +148,17 @@ struct ProgramGroup {
         return own
     }
 
-    private mutating func takeReport(_ index: Int) {
+    private mutating func readReport(_ index: Int) {
         guard case .packet(let packet) = Packet.receive(from: members[index].connection) else { return }
         switch try? ProgramReport(canonical: packet.bytes) {
-        case .ended(let status)?: ended(index, status, "ended with \(WaitStatus(raw: status).text)")
+        case .ended(let status)?: handleExit(index, status, "ended with \(WaitStatus(raw: status).text)")
         case .notStarted(let what, let fix, let code)?:
-            ended(index, code << 8, "failed to start: \(LaunchFailure(what, fix: fix))")
+            handleExit(index, code << 8, "failed to start: \(LaunchFailure(what, fix: fix))")
         case nil: return
         }
     }
 
-    private mutating func ended(_ index: Int, _ status: Int32, _ text: String) {
+    private mutating func handleExit(_ index: Int, _ status: Int32, _ text: String) {
         if members[index].connection >= 0 { close(members[index].connection) }
         members[index].connection = -1
         let now = MonotonicTime.current()
@@ -168,15 +168,15 @@ struct ProgramGroup {
             text += "; restarting in \(Double((due - now).milliseconds) / 1000) s"
         }
         if members[index].log != nil {
-            members[index].log?.note(text)
+            members[index].log?.logMessage(text)
         } else {
             StandardStreams.printError("\(programs.entries[index].program.name) \(text)")
         }
-        noteStandings()
+        saveStatuses()
     }
 
     /// Saves the programs' statuses for `mesh ps`.
-    private func noteStandings() {
+    private func saveStatuses() {
         let wall = WallTime.current()
         let standings = programs.statuses(
             at: MonotonicTime.current(), wall: UInt64(max(0, wall.milliseconds)))

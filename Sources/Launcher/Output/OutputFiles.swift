@@ -31,11 +31,11 @@ struct OutputFiles {
         let parent = paths.outputDirectory(workload)
         for number in 0..<Limits.outputDirectoriesMaximum {
             let directory = "\(parent)/\(MeshPaths.outputDirectoryName(number, program: program))"
-            try Directories.make(directory, owner: owner, setting: "MESH_STATE_DIR")
+            try Directories.createPrivate(directory, owner: owner, setting: "MESH_STATE_DIR")
             let lockPath = directory + "/" + MeshPaths.outputLockName
             let lock = try checked(
                 open(lockPath, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0o600), "cannot create \(lockPath)")
-            guard OutputFiles.take(lock) else {
+            guard OutputFiles.tryLock(lock) else {
                 close(lock)
                 continue
             }
@@ -50,7 +50,7 @@ struct OutputFiles {
     }
 
     /// Tries to lock the file with fcntl, because children don't inherit such a lock and others can test it without acquiring it.
-    private static func take(_ lock: Int32) -> Bool {
+    private static func tryLock(_ lock: Int32) -> Bool {
         var whole = flock()
         whole.l_type = Int16(F_WRLCK)
         whole.l_whence = Int16(SEEK_SET)
@@ -74,14 +74,14 @@ struct OutputFiles {
         if let lost {
             let why = "lost \(lost.count) bytes: \(errorText(lost.code))\n"
             guard write(Array((OutputLine.entryPrefix(time, .mesh, isWhole: true) + why.utf8))[...]) else {
-                return lose(count)
+                return recordLoss(count)
             }
             self.lost = nil
         }
-        if !write(entries) { lose(count) }
+        if !write(entries) { recordLoss(count) }
     }
 
-    private mutating func lose(_ count: Int) {
+    private mutating func recordLoss(_ count: Int) {
         let code = errno
         if !hasComplained {
             hasComplained = true

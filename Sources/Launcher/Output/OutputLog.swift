@@ -57,7 +57,7 @@ struct OutputLog {
 
     /// Reads up to a pipe's capacity from stream `index` and logs it. Returns false if there was nothing to read.
     @discardableResult
-    mutating func take(_ index: Int) -> Bool {
+    mutating func readStream(_ index: Int) -> Bool {
         guard readers[index] >= 0 else { return false }
         let count = read(readers[index], buffer.baseAddress, buffer.count)
         if count < 0, errno == EAGAIN || errno == EINTR { return false }
@@ -66,11 +66,11 @@ struct OutputLog {
             readers[index] = -1
             return false
         }
-        keep(UnsafeRawBufferPointer(rebasing: buffer[..<count]), of: index == 0 ? .stdout : .stderr)
+        appendOutput(UnsafeRawBufferPointer(rebasing: buffer[..<count]), of: index == 0 ? .stdout : .stderr)
         return true
     }
 
-    private mutating func keep(_ bytes: UnsafeRawBufferPointer, of stream: OutputLine.Stream) {
+    private mutating func appendOutput(_ bytes: UnsafeRawBufferPointer, of stream: OutputLine.Stream) {
         let time = WallTime.current()
         let whole = OutputLine.entryPrefix(time, stream, isWhole: true)
         let part = OutputLine.entryPrefix(time, stream, isWhole: false)
@@ -107,14 +107,14 @@ struct OutputLog {
 
     /// Drains the output and logs the outcome. Call this after all of the workload's processes have exited.
     mutating func finish(_ outcome: Outcome, _ why: String? = nil) {
-        note(outcome.text + (why.map { ": it \($0)" } ?? ""))
+        logMessage(outcome.text + (why.map { ": it \($0)" } ?? ""))
     }
 
     /// Reads and logs all remaining output.
-    mutating func drain() { for index in readers.indices { while take(index) {} } }
+    mutating func drain() { for index in readers.indices { while readStream(index) {} } }
 
     /// Logs a message from mesh itself, after any pending output of the program.
-    mutating func note(_ text: String) {
+    mutating func logMessage(_ text: String) {
         drain()
         let time = WallTime.current()
         let line = text.split(separator: "\n").joined(separator: " ")

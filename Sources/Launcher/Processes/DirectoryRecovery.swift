@@ -17,7 +17,7 @@ struct DirectoryRecovery {
     private static let retryDelay: UInt64 = 5_000_000_000
 
     /// Schedules a check if `signal` is a notification about the instance directory. Returns false for any other signal.
-    mutating func take(_ signal: mesh_signal) -> Bool {
+    mutating func handleSignal(_ signal: mesh_signal) -> Bool {
         guard notice.matches(signal) else { return false }
         schedule()
         return true
@@ -45,8 +45,8 @@ struct DirectoryRecovery {
         guard !directory.isComplete else { return nil }
         do throws(LaunchFailure) {
             try LaunchPreparation.makeDirectories(plan.paths, plan.account)
-            _ = try? SystemNode.meet(plan.paths, plan.account)
-            let renewed: InstanceDirectory = try directory.renewed(plan)
+            _ = try? SystemNode.selectNode(plan.paths, plan.account)
+            let renewed: InstanceDirectory = try directory.recreated(plan)
             notice.watch(renewed.path, for: .deleted)
             hasFailed = false
             return renewed

@@ -19,14 +19,14 @@ final class EarlyLaunch {
 
     /// Starts the first sidecar. `identity` is the ID mapping of its user namespace, or nil to run it without one.
     func start(
-        in directory: InstanceDirectory, _ executable: String, _ identity: IdentityPlan?, logs: Bool
+        in directory: InstanceDirectory, _ executable: String, _ identity: IDMappingPlan?, logs: Bool
     ) throws(LaunchFailure) {
         self.directory = directory
         sidecar = try FirstSidecar(executable, identity, log: logs ? directory.log : nil)
     }
 
     /// Kills the sidecar and removes the directory after a failed launch.
-    func abandon() {
+    func cleanUpAfterFailure() {
         sidecar?.terminate()
         directory?.remove()
     }
@@ -40,7 +40,7 @@ struct FirstSidecar {
     let userNamespace: Int32
 
     /// Spawns the sidecar. `log` receives its stdout and stderr; if nil, it inherits the launcher's.
-    init(_ executable: String, _ identity: IdentityPlan?, log: Int32?) throws(LaunchFailure) {
+    init(_ executable: String, _ identity: IDMappingPlan?, log: Int32?) throws(LaunchFailure) {
         let (control, childControl) = try Packet.pair()
         self.control = control
         let spawnPlan = SidecarSpawnPlan(
@@ -61,12 +61,12 @@ struct FirstSidecar {
             // Wait for the ID maps: an exec without them would drop all capabilities.
             guard case .packet = Packet.receive(from: childGate) else { _exit(ExitCode.ownFailure) }
             mesh_allow_processors_of(getppid())
-            spawnPlan.become()
+            spawnPlan.execSidecar()
         }
         close(childControl)
         close(childGate)
         do throws(LaunchFailure) {
-            try identity.write(child)
+            try identity.writeOuterMaps(child)
             userNamespace = try checked(
                 open("/proc/\(child)/ns/user", O_RDONLY | O_CLOEXEC), "cannot open the user namespace")
         } catch {

@@ -36,21 +36,21 @@ struct GatewayPorts {
         guard channel < 0 else { return }
         let socket = PublishedSockets.bind(line)
         let port = GatewayPort(line, result: socket >= 0 ? 0 : errno)
-        if !tried.contains(port) { note(tried.filter { !$0.line.sharesSocket(of: line) } + [port]) }
+        if !tried.contains(port) { saveResults(tried.filter { !$0.line.sharesSocket(of: line) } + [port]) }
         guard socket >= 0 else { return sidecar.send(.port(line, failure: port.result ?? 0)) }
         sockets.append((line, socket))
         sidecar.send(.port(line, failure: 0), [socket])
     }
 
     /// Rewrites the file of bind results, after the instance directory has been recreated.
-    mutating func rewriteFile() { note(tried) }
+    mutating func rewriteFile() { saveResults(tried) }
 
     /// Closes all sockets except those of the `publish` entries in `lines`.
     ///
     /// - Returns: whether any previous entry was changed or removed.
-    mutating func keep(_ lines: [Publication]) -> Bool {
+    mutating func closeAllExcept(_ lines: [Publication]) -> Bool {
         defer { self.lines = lines }
-        note(tried.filter { lines.contains(where: $0.line.sharesSocket) })
+        saveResults(tried.filter { lines.contains(where: $0.line.sharesSocket) })
         sockets.removeAll { socket in
             guard !lines.contains(where: socket.line.sharesSocket) else { return false }
             close(socket.descriptor)
@@ -59,17 +59,17 @@ struct GatewayPorts {
         return !self.lines.allSatisfy(lines.contains)
     }
 
-    private mutating func note(_ ports: [GatewayPort]) {
+    private mutating func saveResults(_ ports: [GatewayPort]) {
         tried = ports
         if let file {
             try? FileBytes.replace(file, with: CBOR.array(ports.map(\.item)).encoded(), isDurable: false)
         }
     }
 
-    func tellForward() { if channel >= 0 { Packet.send([1], to: channel) } }
+    func reportUnservedClient() { if channel >= 0 { Packet.send([1], to: channel) } }
 
     /// Receives the sockets that `mesh forward` has sent, and passes them to the sidecar. Returns false if `mesh forward` has exited.
-    mutating func takeForwarded(for sidecar: SidecarSupervision) -> Bool {
+    mutating func receiveForwardedSockets(for sidecar: SidecarSupervision) -> Bool {
         while true {
             switch Packet.receive(from: channel) {
             case .nothing: return true

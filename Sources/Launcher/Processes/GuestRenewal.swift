@@ -10,7 +10,7 @@ struct GuestRenewal {
     let tokenFile: String
     private let paths: MeshPaths
     private let command: [String]
-    /// When to call `act`, in nanoseconds.
+    /// When to call `renewIfDue`, in nanoseconds.
     private(set) var next: UInt64 = 0
     private var process: pid_t?
     private var failures: UInt64 = 0
@@ -24,9 +24,10 @@ struct GuestRenewal {
     private static let retryInterval: UInt64 = 5_000_000_000
 
     /// Returns nil if there is no guest token file, which means that the launch isn't running on a guest.
-    init?(for workload: WorkloadName, _ paths: MeshPaths, _ programs: Programs) throws(LaunchFailure) {
+    init?(for workload: WorkloadName, _ paths: MeshPaths, _ programs: ExecutableLocator) throws(LaunchFailure)
+    {
         guard
-            let file = GuestRenewal.namedFile
+            let file = GuestRenewal.tokenFileFromEnvironment
                 ?? (Directories.exists(paths.savedGuestTokenFile) ? paths.savedGuestTokenFile : nil)
         else { return nil }
         guard file.hasPrefix("/") else {
@@ -37,10 +38,12 @@ struct GuestRenewal {
         }
         tokenFile = file
         self.paths = paths
-        command = [try programs.own("mesh"), "join", "--file", file, "--workload", workload.description]
+        command = [
+            try programs.meshExecutable("mesh"), "join", "--file", file, "--workload", workload.description,
+        ]
     }
 
-    static var namedFile: String? { Directories.environment(MeshPaths.joinFileName) }
+    static var tokenFileFromEnvironment: String? { Directories.environment(MeshPaths.joinFileName) }
 
     private var lifetime: CertificateLifetime? {
         guard
@@ -61,7 +64,7 @@ struct GuestRenewal {
         next = MonotonicTime.current().nanoseconds &+ GuestRenewal.interval
     }
 
-    mutating func act(at now: UInt64) {
+    mutating func renewIfDue(at now: UInt64) {
         guard now >= next else { return }
         next = now &+ GuestRenewal.interval
         let time: WallTime = .current()
@@ -71,7 +74,7 @@ struct GuestRenewal {
     }
 
     /// Handles the exit of `child`, and returns whether it was the `mesh join` process.
-    mutating func reaped(_ child: pid_t, status: Int32) -> Bool {
+    mutating func handleChildExit(_ child: pid_t, status: Int32) -> Bool {
         guard child == process else { return false }
         process = nil
         failures = status == 0 ? 0 : min(failures + 1, 12)
@@ -98,7 +101,9 @@ struct GuestRenewal {
             dup2(open("/dev/null", O_RDONLY), STDIN_FILENO)
             dup2(STDERR_FILENO, STDOUT_FILENO)
             ChildProcess.execute(
-                command, environment: OwnEnvironment.pointers(own: OwnEnvironment.directories(paths)))
+                command,
+                environment: MeshProcessEnvironment.pointers(
+                    own: MeshProcessEnvironment.directoryVariables(paths)))
         }
     }
 }

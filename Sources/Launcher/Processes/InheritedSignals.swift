@@ -8,7 +8,7 @@ struct InheritedSignals {
     let ignored: sigset_t
 
     /// Blocks all signals so that they can be read from a signalfd, and returns the previous signal state.
-    static func takeOver() -> InheritedSignals {
+    static func saveAndBlockAll() -> InheritedSignals {
         var all = sigset_t()
         var mask = sigset_t()
         var ignored = sigset_t()
@@ -32,7 +32,7 @@ struct InheritedSignals {
         return sigismember(&ignored, signal) == 1
     }
 
-    static func descriptor() throws(LaunchFailure) -> Int32 {
+    static func makeSignalDescriptor() throws(LaunchFailure) -> Int32 {
         var all = sigset_t()
         sigfillset(&all)
         return try checked(mesh_signal_descriptor(&all), "signalfd")

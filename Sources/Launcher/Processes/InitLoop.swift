@@ -10,17 +10,17 @@ struct InitLoop {
     let workload: pid_t
     let channel: Int32
     private var orphans: OrphanedProcesses
-    private var agents: AgentNotices
-    private let follower: HostFollower?
+    private var agents: AgentPlaceholders
+    private let follower: HostChangeMonitor?
     /// The signal that the program gets in place of SIGTERM.
     private let stopSignal: Int32
     private let usesImage: Bool
-    private var ordered: OrderedPrograms
+    private var ordered: RequestedPrograms
     private var direct = DirectSignals()
     /// Whether the workload has been asked to stop.
     private var isStopping = false
     /// Handles default signal actions for the workload's program if it runs as PID 1; otherwise nil.
-    private var processOne: ProcessOne?
+    private var processOne: PID1Program?
     /// When to suggest `init: true` if the program, as PID 1, still hasn't exited.
     private var initHintAt: MonotonicTime?
     /// A service that exits successfully before this time has probably daemonized.
@@ -32,7 +32,7 @@ struct InitLoop {
 
     init(
         _ plan: LaunchPlan, workload: pid_t, channel: Int32, context: ExecutionContext,
-        contexts: [String: ExecutionContext], agents: AgentNotices, follower: HostFollower?
+        contexts: [String: ExecutionContext], agents: AgentPlaceholders, follower: HostChangeMonitor?
     ) {
         self.agents = agents
         self.follower = follower
@@ -41,17 +41,17 @@ struct InitLoop {
         self.workload = workload
         self.channel = channel
         orphans = OrphanedProcesses(program: plan.command[0].description)
-        ordered = OrderedPrograms(
+        ordered = RequestedPrograms(
             context: context, contexts: contexts, leader: plan.configuration.primaryProgram?.name)
         guard context.namespace != nil else { return }
-        processOne = ProcessOne(workload)
+        processOne = PID1Program(workload)
         if plan.isService { daemonizeDeadline = MonotonicTime.current() + .seconds(2) }
     }
 
     mutating func run() -> Never {
-        guard let signals = try? InheritedSignals.descriptor() else { _exit(ExitCode.ownFailure) }
+        guard let signals = try? InheritedSignals.makeSignalDescriptor() else { _exit(ExitCode.ownFailure) }
         while true {
-            follower?.act()
+            follower?.processPendingWork()
             let listeners = agents.listeners
             let tables: [Int32] = follower?.mountTables ?? []
             let gates: [Int32] = [follower?.gate.descriptor ?? -1].filter { $0 >= 0 }
@@ -66,9 +66,9 @@ struct InitLoop {
                 if tables.contains(entry.descriptor) {
                     follower?.requestUpdate()
                 } else if listeners.contains(entry.descriptor) {
-                    agents.tell(entry.descriptor)
+                    agents.handleConnection(entry.descriptor)
                 } else {
-                    ordered.take(from: entry.descriptor)
+                    ordered.readRequests(from: entry.descriptor)
                 }
             }
             printInitHintIfDue()
@@ -94,12 +94,12 @@ struct InitLoop {
         while mesh_read_signal(descriptor, &signal) == 0 {
             if signal.number == SIGCHLD, signal.code > 0 {
                 reap()
-            } else if follower?.take(signal) != true {
+            } else if follower?.handleSignal(signal) != true {
                 recordStopRequest(signal.number)
                 // Record signals sent by processes, to detect forwarded duplicates. The launcher doesn't forward terminal
                 // signals, so handle those here.
                 if signal.code <= 0 {
-                    direct.note(signal.number, at: MonotonicTime.current().nanoseconds)
+                    direct.record(signal.number, at: MonotonicTime.current().nanoseconds)
                 } else if isInOurGroup {
                     processOne?.takeDefaultAction(of: signal.number)
                 }
@@ -114,7 +114,7 @@ struct InitLoop {
         case .end: _exit(ExitCode.ownFailure)
         case .packet(let packet):
             handleSignals(signals)
-            switch InitOrder(packet.bytes) {
+            switch InitCommand(packet.bytes) {
             case .forward(let signal, let value):
                 recordStopRequest(signal)
                 if signal == SIGTERM, processOne != nil, initHintAt == nil {
@@ -137,7 +137,7 @@ struct InitLoop {
                     ProgramSignal.send(signal, to: workload)
                 }
             case .followHost: follower?.requestUpdate()
-            case .serve: for connection in packet.descriptors { ordered.admit(connection) }
+            case .serve: for connection in packet.descriptors { ordered.addClient(connection) }
             case nil: return
             }
         }
@@ -152,7 +152,7 @@ struct InitLoop {
 
     private mutating func reap() {
         var status: Int32 = 0
-        orphans.look(at: workload)
+        orphans.detectWrapper(at: workload)
         // Read the security label first, because it is unavailable once the process has been reaped.
         let label: SecurityModule.Label? = SecurityModule.label(of: workload)
         while true {
@@ -160,7 +160,7 @@ struct InitLoop {
             guard child > 0 else { return }
             guard child == workload else {
                 // Ignore stop and continue events of other children, which their terminals handle.
-                if status & 0xFF != 0x7F, status != 0xFFFF { _ = ordered.ended(child, status) }
+                if status & 0xFF != 0x7F, status != 0xFFFF { _ = ordered.handleExit(child, status) }
                 continue
             }
             switch WaitStatus(raw: status) {
@@ -169,9 +169,9 @@ struct InitLoop {
             case .exited, .killed:
                 if status == 0, !isStopping { warnAboutDaemons() }
                 if status != 0, !isStopping, let label, label.canDeny { warnAboutProfile(label) }
-                follower?.finish()
-                if status == 0, follower?.hasConflict == true { status = ExitCode.ownFailure << 8 }
-                report(.ended(waitStatus: processOne?.status(status) ?? status))
+                follower?.flushRunChanges()
+                if status == 0, follower?.hasLockConflict == true { status = ExitCode.ownFailure << 8 }
+                report(.ended(waitStatus: processOne?.adjustedWaitStatus(status) ?? status))
                 _exit(0)
             }
         }
@@ -190,7 +190,7 @@ struct InitLoop {
     private func warnAboutDaemons() {
         guard processOne != nil else { return orphans.warn(besides: ordered.processes) }
         if let until = daemonizeDeadline, MonotonicTime.current() < until {
-            StandardStreams.printError(orphans.textForEarlyEnd)
+            StandardStreams.printError(orphans.earlyExitWarning)
         }
     }
 

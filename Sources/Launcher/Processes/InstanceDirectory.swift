@@ -17,12 +17,12 @@ struct InstanceDirectory {
     private let lock: Int32
     /// The sidecar's log file, for messages that don't belong on the workload's terminal.
     private(set) var log: Int32
-    let orders: OrderSocket
+    let orders: ExecRequestSocket
 
     init(_ instance: InstanceID, in paths: MeshPaths) throws(LaunchFailure) {
         path = paths.instanceDirectory(instance)
-        // Hold the parent's lock until the new directory is locked, so that `sweep` doesn't delete it as abandoned.
-        let gate = try InstanceDirectory.gate(paths)
+        // Hold the parent's lock until the new directory is locked, so that `removeAbandoned` doesn't delete it as abandoned.
+        let gate = try InstanceDirectory.lockInstancesDirectory(paths)
         defer { close(gate) }
         try checked(mkdir(path, 0o700), "cannot create the directory \(path)") {
             $0 == ENOSPC ? "free disk space" : ""
@@ -33,11 +33,11 @@ struct InstanceDirectory {
         let logPath = path + "/" + MeshPaths.sidecarLogName
         log = try checked(
             open(logPath, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o600), "cannot create \(logPath)")
-        orders = try OrderSocket(in: path)
+        orders = try ExecRequestSocket(in: path)
     }
 
     /// Writes the files that workload and sidecar read.
-    func fill(_ plan: LaunchPlan) throws(LaunchFailure) {
+    func populate(_ plan: LaunchPlan) throws(LaunchFailure) {
         let content = InstanceDirectory.launchRecord(plan)
         try checked(
             write(lock, content, content.count), "cannot write \(path)/\(InstanceDirectory.launchName)")
@@ -50,10 +50,10 @@ struct InstanceDirectory {
         try checked(
             FileBytes.overwrite(path + "/" + LaunchRanges.fileName, with: plan.ownAddress.ranges.fileContents)
         )
-        if let own = InstanceAddressInfo.ordered {
+        if let own = InstanceAddressInfo.fromEnvironment {
             try checked(FileBytes.overwrite(path + "/" + InstanceAddressInfo.fileName, with: own.encoded))
         }
-        try NameFileWriter(plan).write()
+        try ResolverFileWriter(plan).write()
         for memory in plan.sharedMemory {
             try checked(mkdir(memory.path, 0o700), "cannot create the directory \(memory.path)")
         }
@@ -76,10 +76,10 @@ struct InstanceDirectory {
     }
 
     /// Deletes the remains of this directory and recreates it. The sidecar then rewrites its own files, using the current config.
-    func renewed(_ plan: LaunchPlan) throws(LaunchFailure) -> InstanceDirectory {
+    func recreated(_ plan: LaunchPlan) throws(LaunchFailure) -> InstanceDirectory {
         remove()
         let renewed = try InstanceDirectory(plan.instance, in: plan.paths)
-        try renewed.fill(plan)
+        try renewed.populate(plan)
         // Keep the same descriptor number for the log, because later sidecars are started with it.
         dup2(renewed.log, log)
         _ = fcntl(log, F_SETFD, FD_CLOEXEC)
@@ -90,7 +90,7 @@ struct InstanceDirectory {
     }
 
     /// Locks the parent of all instance directories. The lock is held while creating a directory or removing abandoned ones.
-    private static func gate(_ paths: MeshPaths) throws(LaunchFailure) -> Int32 {
+    private static func lockInstancesDirectory(_ paths: MeshPaths) throws(LaunchFailure) -> Int32 {
         let gate = try checked(
             open(paths.instancesDirectory, O_RDONLY | O_DIRECTORY | O_CLOEXEC),
             "cannot open \(paths.instancesDirectory)")
@@ -120,8 +120,8 @@ struct InstanceDirectory {
     func remove() { _ = try? removeTree(path) }
 
     /// Removes the directories of killed launchers.
-    static func sweep(_ paths: MeshPaths) {
-        guard let gate = try? gate(paths) else { return }
+    static func removeAbandoned(_ paths: MeshPaths) {
+        guard let gate = try? lockInstancesDirectory(paths) else { return }
         defer { close(gate) }
         for name in FileBytes.names(in: paths.instancesDirectory) {
             let directory = paths.instancesDirectory + "/" + name

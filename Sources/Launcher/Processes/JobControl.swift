@@ -39,7 +39,7 @@ enum JobControl {
 
     /// Restores the launcher's process group as the terminal's foreground group, if a shell in the workload took the terminal and
     /// has exited. The shell couldn't restore it, because the launcher's group has no ID inside the PID namespace.
-    static func takeTerminalBack() {
+    static func reclaimTerminal() {
         let terminal = open("/dev/tty", O_RDWR | O_CLOEXEC | O_NOCTTY)
         guard terminal >= 0 else { return }
         defer { close(terminal) }

@@ -42,11 +42,11 @@ final class LaunchShutdown {
         supervisor.closeListeners()
         supervisor.sidecar.finish(waitStatus)
         // Reclaim the terminal, so that Ctrl-C reaches this process while the sidecar drains.
-        JobControl.takeTerminalBack()
+        JobControl.reclaimTerminal()
         supervisor.cleanUpAfterStart(isExiting: true)
         reapAll()
         readSidecarMessages()
-        supervisor.refusals.finish()
+        supervisor.refusals.printDeferred()
         supervisor.sidecar.persistTAP()
         supervisor.directory.remove()
         RunViewStore.remove(of: supervisor.plan.instance)
@@ -71,7 +71,7 @@ final class LaunchShutdown {
     /// channels.
     private func abortStartup() {
         if supervisor.startPipe >= 0 { close(supervisor.startPipe) }
-        supervisor.docker?.end()
+        supervisor.docker?.stopServer()
         supervisor.guest?.cancel()
         for process in [supervisor.builder, supervisor.initProcess] where process > 0 {
             kill(process, SIGKILL)
@@ -88,7 +88,7 @@ final class LaunchShutdown {
         while true {
             let child = waitpid(-1, &status, WNOHANG | Int32(bitPattern: UInt32(__WALL)))
             if child > 0 {
-                _ = supervisor.sidecar.children.reaped(child)
+                _ = supervisor.sidecar.children.handleChildExit(child)
                 if child == supervisor.sidecar.processID { sidecarExited(status) }
                 continue
             }
@@ -102,7 +102,7 @@ final class LaunchShutdown {
                 let process = supervisor.sidecar.processID
                 if process > 0 { kill(process, SIGKILL) }
             }
-            supervisor.lease?.act(at: now)
+            supervisor.lease?.refreshDeadline(at: now)
             let due: UInt64 = min(deadline, supervisor.lease?.next ?? .max)
             var sources: [Poll.Source] = [
                 .input(supervisor.signalDescriptor), .input(supervisor.sidecar.control),
@@ -115,14 +115,16 @@ final class LaunchShutdown {
 
     private func extendDeadline() {
         deadline = MonotonicTime.current().nanoseconds &+ LaunchShutdown.timeout
-        if supervisor.sidecar.children.has(.state) { deadline &+= Limits.stateClosingDuration.nanoseconds }
+        if supervisor.sidecar.children.isRunning(.state) {
+            deadline &+= Limits.stateClosingDuration.nanoseconds
+        }
     }
 
     private func sidecarExited(_ status: Int32) {
         readSidecarMessages()
         supervisor.sidecar.closeControl()
         // The user-space stack carries the workload's last bytes, so it is stopped only after the sidecar.
-        supervisor.sidecar.children.end(nil)
+        supervisor.sidecar.children.killAll(nil)
         stopAdoptedNode()
         guard isReleased, status != 0 else { return }
         StandardStreams.printError(
@@ -133,7 +135,7 @@ final class LaunchShutdown {
     /// Stops the node if the launcher is PID 1 of a container, where it has adopted the node and would otherwise wait for it. The
     /// node can't outlive PID 1 anyway.
     private func stopAdoptedNode() {
-        guard supervisor.launcher == 1, let node = NodeStart.answering(supervisor.plan.paths.topicsSocket),
+        guard supervisor.launcher == 1, let node = NodeStart.listenerPID(supervisor.plan.paths.topicsSocket),
             node > 1
         else { return }
         kill(node, SIGTERM)
@@ -168,11 +170,11 @@ final class LaunchShutdown {
         switch message {
         case .draining(let bytes): handleDrainProgress(bytes)
         case .undelivered(let text): StandardStreams.printError(text)
-        case .refused(let what): supervisor.refusals.tell(what)
+        case .refused(let what): supervisor.refusals.report(what)
         // Start the network stack even now, because a short-lived program's first packet may be seen only after it has exited.
         case .startStack: supervisor.sidecar.start(.stack, descriptors, launcher: supervisor.launcher)
-        case .endStack: supervisor.sidecar.children.end(.stack)
-        case .endState: supervisor.sidecar.children.end(.state)
+        case .endStack: supervisor.sidecar.children.killAll(.stack)
+        case .endState: supervisor.sidecar.children.killAll(.state)
         default: break
         }
     }
@@ -199,7 +201,7 @@ final class LaunchShutdown {
         guard !isReleased else { return }
         isReleased = true
         supervisor.plan.limited?.remove()
-        supervisor.plan.image?.changes.finish(in: supervisor.sidecar.userNamespace)
+        supervisor.plan.image?.changes.removeObsolete(in: supervisor.sidecar.userNamespace)
         for part in supervisor.plan.parts { part.image.changes.unlock() }
         supervisor.plan.image?.changes.unlock()
     }

@@ -11,7 +11,7 @@ import SystemIO
 import Workloads
 
 struct LeaseWatch {
-    /// When `act` is to be called, in nanoseconds.
+    /// When `refreshDeadline` is to be called, in nanoseconds.
     private(set) var next: UInt64 = 0
     private let path: String
     private var deadline: UInt64?
@@ -24,7 +24,7 @@ struct LeaseWatch {
 
     /// Rereads the lease file if due, and updates the kill timer. Returns whether the timer is set and hasn't expired.
     @discardableResult
-    mutating func act(at now: UInt64) -> Bool {
+    mutating func refreshDeadline(at now: UInt64) -> Bool {
         if now >= next {
             next = now &+ LeaseFile.readingDuration.nanoseconds
             let content = FileBytes.read(path, limit: LeaseFile.bytes, followsLink: false) ?? []

@@ -28,7 +28,7 @@ enum InitReport: Equatable {
 }
 
 /// A command from the launcher to init.
-enum InitOrder: Equatable {
+enum InitCommand: Equatable {
     /// Forward a signal that the launcher received. `value` is set if the signal was sent with sigqueue(3).
     case forward(signal: Int32, value: Int64?)
     /// The terminal has hung up, and only the launcher received the signal, because it is the session leader.
@@ -100,7 +100,7 @@ extension InitReport {
     }
 }
 
-extension InitOrder {
+extension InitCommand {
     func encoded() -> [UInt8] {
         switch self {
         case .forward(let signal, let value):

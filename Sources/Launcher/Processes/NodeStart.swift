@@ -7,7 +7,7 @@
 //   responds. If several nodes start concurrently, a lock lets only one survive.
 //
 //   All of a user's launches share the node, so it inherits nothing from the launch that started it: neither environment
-//   (`OwnEnvironment`) nor limits, priority or CPU affinity. Only root can raise some of these again, so a later launch with
+//   (`MeshProcessEnvironment`) nor limits, priority or CPU affinity. Only root can raise some of these again, so a later launch with
 //   better values replaces the node, a few times at most. A node run by a systemd unit isn't replaced, because its successor
 //   would get the same limits.
 
@@ -22,50 +22,52 @@ enum NodeStart {
     /// Starts the node unless one is running.
     ///
     /// - Parameter mayReplace: whether to replace a running node that has lower resource limits. Only a starting launch sets this.
-    static func ensure(_ paths: MeshPaths, programs: Programs, mayReplace: Bool = false) throws(LaunchFailure)
+    static func ensureRunning(_ paths: MeshPaths, programs: ExecutableLocator, mayReplace: Bool = false)
+        throws(LaunchFailure)
     {
-        if let node = answering(paths.topicsSocket) {
-            guard mayReplace, isPoor(node), !SystemNode.serves(paths), !NodeStartUnit.isAvailable,
+        if let node = listenerPID(paths.topicsSocket) {
+            guard mayReplace, hasLowerLimits(node), !SystemNode.isSelected(paths),
+                !NodeSystemdUnit.isAvailable,
                 countReplacement(paths)
             else { return }
-            end(node, paths)
+            stopNode(node, paths)
         }
         // Don't start the system-wide node, because systemd restarts it.
-        if SystemNode.serves(paths) { return }
-        try refuseReadOnly(paths.state, "state", "MESH_STATE_DIR")
-        try refuseReadOnly(paths.runtime, "runtime", "MESH_RUNTIME_DIR")
-        if NodeStartUnit.start() { return }
+        if SystemNode.isSelected(paths) { return }
+        try requireWritable(paths.state, "state", "MESH_STATE_DIR")
+        try requireWritable(paths.runtime, "runtime", "MESH_RUNTIME_DIR")
+        if NodeSystemdUnit.start() { return }
         let errorOutput = open(
             errorFile(paths), O_WRONLY | O_CREAT | O_TRUNC | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0o600)
         defer { if errorOutput >= 0 { close(errorOutput) } }
-        try Spawn.detach(
-            [try programs.own("mesh-node")], errorOutput: errorOutput < 0 ? nil : errorOutput,
+        try Spawn.startDaemon(
+            [try programs.meshExecutable("mesh-node")], errorOutput: errorOutput < 0 ? nil : errorOutput,
             standing: wanted)
     }
 
     /// Starts the node for a sidecar that finds none. Does nothing for the system node, which only root can start.
     ///
     /// - Parameter givesUp: whether to report the last node's error instead of retrying.
-    static func onRequest(_ paths: MeshPaths, givesUp: Bool) throws(LaunchFailure) {
+    static func startForSidecar(_ paths: MeshPaths, givesUp: Bool) throws(LaunchFailure) {
         var status = stat()
         guard lstat(paths.nodeDirectory, &status) != 0 || status.st_mode & S_IFMT == S_IFDIR else { return }
         if givesUp, let reason = lastError(paths) { throw LaunchFailure(reason, fix: "") }
-        try ensure(paths, programs: try Programs.beside())
+        try ensureRunning(paths, programs: try ExecutableLocator.forCurrentExecutable())
     }
 
     /// Periodically restarts the node if it has exited. Intended for a caller that polls every 2 ms, passing its attempt count.
-    static func again(_ attempt: Int, _ paths: MeshPaths) throws(LaunchFailure) {
+    static func retryStartIfDue(_ attempt: Int, _ paths: MeshPaths) throws(LaunchFailure) {
         let interval = Int(Limits.nodeRequestDelay.milliseconds)
         guard attempt % interval == 0 else { return }
         if attempt / interval > Limits.nodeStartsMaximum, let why = lastError(paths) {
             throw LaunchFailure(why, fix: "")
         }
-        try ensure(paths, programs: try Programs.beside())
+        try ensureRunning(paths, programs: try ExecutableLocator.forCurrentExecutable())
     }
 
     /// Returns the last error that a node printed before its log was open, or nil if there is none or a node is running.
     static func lastError(_ paths: MeshPaths) -> String? {
-        guard answering(paths.topicsSocket) == nil,
+        guard listenerPID(paths.topicsSocket) == nil,
             let text = FileBytes.read(errorFile(paths), limit: Limits.logLineBytesMaximum)
         else { return nil }
         let lines = String(decoding: text, as: UTF8.self).split(separator: "\n")
@@ -75,7 +77,7 @@ enum NodeStart {
     private static func errorFile(_ paths: MeshPaths) -> String { paths.runtime + "/node.complaint" }
 
     /// Returns the PID of the process that listens on the socket at `path`, 0 if its PID is unknown, or nil if nothing listens.
-    static func answering(_ path: String) -> pid_t? {
+    static func listenerPID(_ path: String) -> pid_t? {
         // EAGAIN means that a process is listening, but its backlog is full.
         guard let socket = Socket.connected(to: path, isBlocking: false) else {
             return errno == EAGAIN ? 0 : nil
@@ -86,7 +88,7 @@ enum NodeStart {
     }
 
     /// Throws if `directory` isn't writable. Otherwise only the node would notice, and it couldn't write the error to its log.
-    private static func refuseReadOnly(
+    private static func requireWritable(
         _ directory: String, _ what: String, _ variable: String
     ) throws(LaunchFailure) {
         guard access(directory, W_OK) != 0 else { return }
@@ -105,7 +107,7 @@ extension NodeStart {
         processor_seconds: .max, processes: .max, nice: 0)
 
     /// Whether this process could give a node better limits or priority than the running one has.
-    private static func isPoor(_ node: pid_t) -> Bool {
+    private static func hasLowerLimits(_ node: pid_t) -> Bool {
         var own = mesh_standing()
         var its = mesh_standing()
         guard node > 1, mesh_read_standing(node, &its) == 0, mesh_read_standing(getpid(), &own) == 0 else {
@@ -139,8 +141,10 @@ extension NodeStart {
     }
 
     /// Stops the node, as `mesh node stop` does. Running workloads are unaffected, and launches in progress use the next node.
-    private static func end(_ node: pid_t, _ paths: MeshPaths) {
+    private static func stopNode(_ node: pid_t, _ paths: MeshPaths) {
         guard kill(node, SIGTERM) == 0 else { return }
-        for _ in 0..<Limits.nodeEndMilliseconds where answering(paths.topicsSocket) == node { usleep(1_000) }
+        for _ in 0..<Limits.nodeEndMilliseconds where listenerPID(paths.topicsSocket) == node {
+            usleep(1_000)
+        }
     }
 }

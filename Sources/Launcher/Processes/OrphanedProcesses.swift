@@ -30,7 +30,7 @@ struct OrphanedProcesses {
     init(program: String) { self.program = program.split(separator: "/").last.map(String.init) ?? program }
 
     /// Records whether the program's process has executed another command. Must be called before that process is reaped.
-    mutating func look(at process: pid_t) {
+    mutating func detectWrapper(at process: pid_t) {
         guard OrphanedProcesses.helpers.contains(program), let name = FileBytes.text("/proc/\(process)/comm")
         else {
             return
@@ -42,22 +42,22 @@ struct OrphanedProcesses {
     ///
     /// - Parameter sessions: the sessions of separately started programs, which are ignored.
     func warn(besides sessions: Set<pid_t>) {
-        var processes = missed(of: OrphanedProcesses.living(besides: sessions))
+        var processes = worthReporting(of: OrphanedProcesses.liveProcesses(besides: sessions))
         var quiet = 0
         for _ in 0..<OrphanedProcesses.grace.most
         where !processes.isEmpty && quiet < OrphanedProcesses.grace.quiet {
             usleep(OrphanedProcesses.grace.pause)
-            processes = missed(of: OrphanedProcesses.living(besides: sessions))
+            processes = worthReporting(of: OrphanedProcesses.liveProcesses(besides: sessions))
             quiet = processes.contains(where: \.isBusy) ? 0 : quiet + 1
         }
-        if let text = text(processes) { StandardStreams.printError(text) }
+        if let text = warningText(processes) { StandardStreams.printError(text) }
     }
 
-    func missed(of processes: [Process]) -> [Process] {
+    func worthReporting(of processes: [Process]) -> [Process] {
         processes.filter { !OrphanedProcesses.helpers.contains($0.name) || $0.name == program && !isWrapper }
     }
 
-    func text(_ processes: [Process]) -> String? {
+    func warningText(_ processes: [Process]) -> String? {
         guard !processes.isEmpty else { return nil }
         let count = processes.count == 1 ? "a process" : "\(processes.count) processes"
         let names = Set(processes.map(\.name)).sorted().prefix(5).joined(separator: ", ")
@@ -67,7 +67,7 @@ struct OrphanedProcesses {
     }
 
     /// The warning for a service that ran as PID 1 and exited successfully right after starting.
-    var textForEarlyEnd: String {
+    var earlyExitWarning: String {
         "\(program) exited immediately, which stopped all its processes; if it starts a daemon, "
             + "keep the daemon in the foreground"
             + (OrphanedProcesses.foreground[program].map { ": \($0)" } ?? "")
@@ -91,7 +91,7 @@ struct OrphanedProcesses {
     }
 
     /// Returns the live processes of this PID namespace, except init (the caller) and those in `sessions`.
-    private static func living(besides sessions: Set<pid_t>) -> [Process] {
+    private static func liveProcesses(besides sessions: Set<pid_t>) -> [Process] {
         FileBytes.names(in: "/proc").compactMap { pid_t($0) }.sorted().filter { $0 != getpid() }.compactMap {
             process in
             guard let status = ProcessStatus(of: process), !"ZX".utf8.contains(status.state),

@@ -14,7 +14,7 @@ enum ProcessIDs {
 
     /// Makes the next process in this PID namespace get the launcher's PID, which is unique among running launches. From outside,
     /// the program's PID file then refers to the launcher, which forwards signals. Does nothing if the kernel lacks support.
-    static func begin(launcher: pid_t) {
+    static func setNextPID(launcher: pid_t) {
         let number = launcher > ordinary ? launcher : .random(in: ordinary..<defaultPIDMax)
         _ = FileBytes.writeKernelSetting("/proc/sys/kernel/ns_last_pid", to: "\(number - 1)")
     }

@@ -24,12 +24,12 @@ struct RefusalNotices {
     }
 
     /// Records a refusal, and prints it once: immediately, or at exit if the program has taken over the terminal.
-    mutating func tell(_ what: String) {
+    mutating func report(_ what: String) {
         record(what)
         guard isTerminal, told.count < Limits.refusalNoticesMaximum, told.insert(what).inserted else {
             return
         }
-        if RefusalNotices.isFree { StandardStreams.printError(what) } else { kept.append(what) }
+        if RefusalNotices.canPrintNow { StandardStreams.printError(what) } else { kept.append(what) }
     }
 
     private mutating func record(_ what: String) {
@@ -45,10 +45,10 @@ struct RefusalNotices {
             to: file)
     }
 
-    func finish() { for what in kept { StandardStreams.printError(what) } }
+    func printDeferred() { for what in kept { StandardStreams.printError(what) } }
 
     /// Whether the terminal is in canonical (line) mode and can be written without blocking the launcher.
-    private static var isFree: Bool {
+    private static var canPrintNow: Bool {
         var settings = termios()
         return tcgetattr(2, &settings) == 0 && settings.c_lflag & tcflag_t(ICANON) != 0
             && Poll.events(of: .output(2)) & POLLOUT != 0

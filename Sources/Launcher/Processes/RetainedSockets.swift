@@ -38,7 +38,7 @@ struct RetainedSockets {
     // MARK: Sockets
 
     /// Retains a duplicate of `descriptor` under `name`. The caller still owns the original.
-    mutating func keep(_ name: String, _ descriptor: Int32) {
+    mutating func retain(_ name: String, _ descriptor: Int32) {
         let copy = fcntl(descriptor, F_DUPFD_CLOEXEC, 0)
         release(name)
         guard copy >= 0 else { return }
@@ -67,11 +67,11 @@ struct RetainedSockets {
 
     /// Closes everything. This is needed for a sidecar that doesn't support retained sockets, which couldn't otherwise bind their
     /// addresses.
-    mutating func giveUp() {
+    mutating func closeAll() {
         for socket in sockets { close(socket.descriptor) }
         sockets = []
-        dials.end()
-        packets.end()
+        dials.stopQueueing()
+        packets.stopQueueing()
     }
 }
 
@@ -85,17 +85,17 @@ struct PacketQueue {
     ///
     /// - Parameter own: the workload's address for the workload's namespace, or 0 for the mesh-side namespace.
     /// - Returns: the socket from which the sidecar reads queued packets, or nil if queueing is unavailable.
-    mutating func begin(own: UInt32) -> Int32? {
-        if socket >= 0, !isHolding, mesh_hold_dials(socket, own) != 0 { end() }
+    mutating func startQueueing(own: UInt32) -> Int32? {
+        if socket >= 0, !isHolding, mesh_hold_dials(socket, own) != 0 { stopQueueing() }
         isHolding = socket >= 0
         return isHolding ? socket : nil
     }
 
-    func judge(_ number: UInt32, passes: Bool) {
+    func setVerdict(_ number: UInt32, passes: Bool) {
         if isHolding { _ = mesh_release_dial(socket, number, passes ? 1 : 0) }
     }
 
-    mutating func end() {
+    mutating func stopQueueing() {
         if socket >= 0 { close(socket) }
         socket = -1
         isHolding = false

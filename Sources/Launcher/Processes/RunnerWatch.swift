@@ -13,7 +13,7 @@ import Workloads
 struct RunnerWatch {
     /// A pidfd that becomes readable when the runner exits, or -1 if no runner is known.
     private(set) var process: Int32 = -1
-    /// When `act` is to be called, in nanoseconds.
+    /// When `restartIfNeeded` is to be called, in nanoseconds.
     private(set) var next: UInt64?
 
     private let paths: MeshPaths
@@ -27,7 +27,7 @@ struct RunnerWatch {
     /// Returns nil if the launch isn't managed by a runner, or mesh-runner can't be found.
     init?(_ paths: MeshPaths, at now: UInt64) {
         guard getenv(MeshPaths.instanceNumberName) != nil,
-            let program = try? Programs.beside().own("mesh-runner")
+            let program = try? ExecutableLocator.forCurrentExecutable().meshExecutable("mesh-runner")
         else { return nil }
         self.paths = paths
         self.program = program
@@ -45,9 +45,9 @@ struct RunnerWatch {
         next = now &+ max(pause, (isManaged ? 10 : 1) * RunnerWatch.pauseMinimum) &+ ownShare
     }
 
-    mutating func act(at now: UInt64) {
+    mutating func restartIfNeeded(at now: UInt64) {
         guard let due = next, now >= due else { return }
-        if let runner = NodeStart.answering(paths.runnerSocket) {
+        if let runner = NodeStart.listenerPID(paths.runnerSocket) {
             process = runner > 0 ? mesh_pidfd_open(runner) : -1
             foundAt = now
             next = process >= 0 ? nil : now &+ RunnerWatch.pauseMaximum
@@ -59,8 +59,9 @@ struct RunnerWatch {
             return
         }
         // Errors are ignored: runner.log records why the runner couldn't start, and a later attempt may succeed.
-        try? Spawn.detach(
-            [program, "--detach"], standing: NodeStart.wanted, variables: OwnEnvironment.directories(paths))
+        try? Spawn.startDaemon(
+            [program, "--detach"], standing: NodeStart.wanted,
+            variables: MeshProcessEnvironment.directoryVariables(paths))
         next = now &+ pause
         pause = min(pause * 2, RunnerWatch.pauseMaximum)
     }

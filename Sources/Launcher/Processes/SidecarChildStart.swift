@@ -22,11 +22,11 @@ struct SidecarChildSpawnPlan {
             guard mesh_enter_namespace(userNamespace, Int32(MESH_NEW_USER)) == 0 else {
                 fail("cannot enter the user namespace: \(errorText(errno))")
             }
-            become()
+            execChild()
         }
     }
 
-    private func become() -> Never {
+    private func execChild() -> Never {
         // Start a new process group, so that the process doesn't receive the terminal's signals.
         setpgid(0, 0)
         let null = open("/dev/null", O_RDWR)
@@ -43,7 +43,8 @@ struct SidecarChildSpawnPlan {
         mesh_set_parent_death_signal(SIGKILL)
         guard getppid() == launcher else { _exit(ExitCode.ownFailure) }
         execve(
-            command[0], CStrings(command).pointers, OwnEnvironment.pointers(for: .confined, own: variables))
+            command[0], CStrings(command).pointers,
+            MeshProcessEnvironment.pointers(for: .confined, own: variables))
         StandardStreams.printError("cannot execute \(command[0]): \(errorText(errno))")
         _exit(ExitCode.notExecutable)
     }

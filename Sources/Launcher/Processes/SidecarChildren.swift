@@ -13,19 +13,19 @@ struct SidecarChildren {
     /// Starts a child, killing any existing one of the same kind. If the start fails, the sidecar sees its channel close and
     /// requests it again.
     mutating func start(_ kind: Kind, _ seed: SidecarChildSpawnPlan, in userNamespace: Int32) {
-        end(kind)
+        killAll(kind)
         if let process = try? seed.start(in: userNamespace) { processes.append((process, kind)) }
     }
 
     /// Kills the children of the given kind, or all children if `kind` is nil.
-    func end(_ kind: Kind?) {
+    func killAll(_ kind: Kind?) {
         for process in processes where kind ?? process.kind == process.kind { kill(process.id, SIGKILL) }
     }
 
-    func has(_ kind: Kind) -> Bool { processes.contains { $0.kind == kind } }
+    func isRunning(_ kind: Kind) -> Bool { processes.contains { $0.kind == kind } }
 
     /// Handles the exit of `process`, and returns whether it was one of these children.
-    mutating func reaped(_ process: pid_t, status: WaitStatus? = nil) -> Bool {
+    mutating func handleChildExit(_ process: pid_t, status: WaitStatus? = nil) -> Bool {
         guard let index = processes.firstIndex(where: { $0.id == process }) else { return false }
         let kind = processes.remove(at: index).kind
         if kind == .stack, status == .exited(code: StackLaunch.missingLibraryCode), !hasReportedLibrary {

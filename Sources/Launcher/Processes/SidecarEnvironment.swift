@@ -4,8 +4,8 @@
 import Glibc
 import Workloads
 
-enum OwnEnvironment {
-    enum Reader {
+enum MeshProcessEnvironment {
+    enum Recipient {
         /// The sidecar, the node or the config compiler, which inherit the basic variables and all `MESH_` variables.
         case ordinary
         /// A sandboxed child process, which reads none of mesh's variables.
@@ -21,22 +21,24 @@ enum OwnEnvironment {
     /// by tests.
     static let moreName = "MESH_ENVIRONMENT"
 
-    private static var more: [String] {
+    private static var additionalNames: [String] {
         getenv(moreName).map { String(cString: $0).split(separator: ",").map(String.init) } ?? []
     }
 
     /// MESH_ENVIRONMENT and the variables that it lists, as NAME=VALUE.
-    static var further: [String] {
-        ([moreName] + more).compactMap { name in getenv(name).map { "\(name)=\(String(cString: $0))" } }
+    static var additionalVariables: [String] {
+        ([moreName] + additionalNames).compactMap { name in
+            getenv(name).map { "\(name)=\(String(cString: $0))" }
+        }
     }
 
     /// Returns the environment array for execve(2). Call this just before the exec, because the result is never freed.
     ///
     /// - Parameter own: variables that override the launcher's.
     static func pointers(
-        for reader: Reader = .ordinary, own: [String] = []
+        for reader: Recipient = .ordinary, own: [String] = []
     ) -> UnsafeMutablePointer<UnsafeMutablePointer<CChar>?> {
-        let names = reader == .ordinary ? kept + more : more
+        let names = reader == .ordinary ? kept + additionalNames : additionalNames
         var found = own.compactMap { strdup($0) }
         let replaced = own.map { String($0.prefix { $0 != "=" }) }
         var next = environ
@@ -58,7 +60,7 @@ enum OwnEnvironment {
     }
 
     /// Returns HOME and the MESH_*_DIR variables for `paths`, because the workload's environment may have different values.
-    static func directories(_ paths: MeshPaths) -> [String] {
+    static func directoryVariables(_ paths: MeshPaths) -> [String] {
         let home = getpwuid(geteuid()).map { String(cString: $0.pointee.pw_dir) }
         return (home.map { ["HOME=\($0)"] } ?? []) + [
             "MESH_RUNTIME_DIR=\(paths.runtime)", "MESH_STATE_DIR=\(paths.state)",

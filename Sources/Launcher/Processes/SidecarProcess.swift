@@ -17,7 +17,7 @@ struct SidecarSpawnPlan {
     static let controlDescriptor: Int32 = 3
 
     /// Executes the sidecar in this process, which must be a child that is already in the sidecar's user namespace.
-    func become() -> Never {
+    func execSidecar() -> Never {
         // Start a new process group, so that the sidecar doesn't receive the terminal's signals.
         setpgid(0, 0)
         let null = open("/dev/null", O_RDONLY)
@@ -36,7 +36,7 @@ struct SidecarSpawnPlan {
         // Exit if the launcher died before the parent-death signal was set.
         guard getppid() == launcher else { _exit(ExitCode.ownFailure) }
         let arguments = CStrings([executable])
-        execve(executable, arguments.pointers, OwnEnvironment.pointers())
+        execve(executable, arguments.pointers, MeshProcessEnvironment.pointers())
         StandardStreams.printError("cannot execute \(executable): \(errorText(errno))")
         _exit(ExitCode.notExecutable)
     }
@@ -53,13 +53,13 @@ struct SidecarSpawnPlan {
                     StandardStreams.printError("cannot drop capabilities: \(errorText(errno))")
                     _exit(ExitCode.ownFailure)
                 }
-                become()
+                execSidecar()
             }
             guard mesh_enter_namespace(userNamespace, Int32(MESH_NEW_USER)) == 0 else {
                 StandardStreams.printError("cannot enter the user namespace: \(errorText(errno))")
                 _exit(ExitCode.ownFailure)
             }
-            become()
+            execSidecar()
         }
     }
 }

@@ -76,7 +76,7 @@ struct SidecarSupervision {
 
     // MARK: Events
 
-    mutating func becameReady(at now: UInt64) {
+    mutating func markReady(at now: UInt64) {
         isReady = true
         readySince = now
     }
@@ -92,13 +92,13 @@ struct SidecarSupervision {
     /// Sets the netlink socket that queues connection attempts in the sidecar's network namespace.
     mutating func setDialQueue(_ socket: Int32) {
         retained.dials.socket = socket
-        holdDials()
+        startDialQueue()
     }
 
     /// Sets the netlink socket that queues packets in the workload's network namespace.
     mutating func setPacketQueue(_ socket: Int32) {
         retained.packets.socket = socket
-        holdPackets()
+        startPacketQueue()
     }
 
     mutating func setProtocolLevel(_ version: UInt64) {
@@ -106,19 +106,19 @@ struct SidecarSupervision {
         protocolLevel = version
         send(.speaks(LaunchProtocolLevel.own))
         if protocolLevelDeadline != nil { replayState() }
-        holdDials()
-        holdPackets()
+        startDialQueue()
+        startPacketQueue()
     }
 
     mutating func retain(_ name: String, _ descriptors: [Int32]) {
-        if let descriptor = descriptors.first { retained.keep(name, descriptor) }
+        if let descriptor = descriptors.first { retained.retain(name, descriptor) }
     }
 
     mutating func release(_ name: String) { retained.release(name) }
 
-    func resumeDial(_ dial: UInt32) { retained.dials.judge(dial, passes: true) }
+    func resumeDial(_ dial: UInt32) { retained.dials.setVerdict(dial, passes: true) }
 
-    func setVerdict(_ packet: UInt32, passes: Bool) { retained.packets.judge(packet, passes: passes) }
+    func setVerdict(_ packet: UInt32, passes: Bool) { retained.packets.setVerdict(packet, passes: passes) }
 
     mutating func workloadStarted(_ process: pid_t) {
         workload = process
@@ -140,7 +140,7 @@ struct SidecarSupervision {
         var bytes = plan.instance.bytes
         for index in 0..<8 { bytes[8 + index] ^= UInt8(truncatingIfNeeded: incarnation >> (8 * index)) }
         instance = InstanceID(bytes)
-        exited(at: now, isClean: true)
+        handleExit(at: now, isClean: true)
     }
 
     func stopPredecessors() {
@@ -152,7 +152,7 @@ struct SidecarSupervision {
     /// Resets the state of the sidecar that exited or handed over, and schedules a restart.
     ///
     /// - Parameter isClean: whether the sidecar stopped in order to be replaced, rather than failing.
-    mutating func exited(at now: UInt64, isClean: Bool) {
+    mutating func handleExit(at now: UInt64, isClean: Bool) {
         if isReady, isClean || now &- readySince >= SidecarSupervision.stableUptime {
             backoff = SidecarSupervision.backoffMinimum
         }
@@ -162,11 +162,11 @@ struct SidecarSupervision {
         protocolLevel = 0
         protocolLevelDeadline = nil
         retained.sidecarEnded()
-        children.end(nil)
+        children.killAll(nil)
         isReady = false
         restartAt = now &+ backoff
         // If sidecars keep failing, close the retained sockets, so that the program gets errors instead of waiting indefinitely.
-        if backoff == SidecarSupervision.backoffMaximum { retained.giveUp() }
+        if backoff == SidecarSupervision.backoffMaximum { retained.closeAll() }
         backoff = min(backoff * 2, SidecarSupervision.backoffMaximum)
     }
 
@@ -177,11 +177,11 @@ struct SidecarSupervision {
 
     /// When to restart the sidecar. Nil until the previous state store process has exited, because it locks its directory and a
     /// new sidecar would choose a different one.
-    private var nextStart: UInt64? { children.has(.state) ? nil : restartAt }
+    private var nextStart: UInt64? { children.isRunning(.state) ? nil : restartAt }
 
     mutating func handleTimers(at now: UInt64, launcher: pid_t) throws(LaunchFailure) {
         if let protocolLevelDeadline, now >= protocolLevelDeadline {
-            retained.giveUp()
+            retained.closeAll()
             replayState()
         }
         if let nextStart, now >= nextStart { try restart(at: now, launcher: launcher) }
@@ -222,19 +222,19 @@ struct SidecarSupervision {
         if let workload { send(.workload(processID: workload)) }
     }
 
-    private mutating func holdDials() {
+    private mutating func startDialQueue() {
         guard protocolLevel >= LaunchProtocolLevel.keeping, network != nil,
-            let dials = retained.dials.begin(own: 0)
+            let dials = retained.dials.startQueueing(own: 0)
         else {
             return
         }
         send(.dials, [dials])
     }
 
-    private mutating func holdPackets() {
+    private mutating func startPacketQueue() {
         guard protocolLevel > 0 else { return }
-        guard protocolLevel >= LaunchProtocolLevel.judging else { return retained.packets.end() }
-        if let packets = retained.packets.begin(own: plan.ownAddress.v4) { send(.packets, [packets]) }
+        guard protocolLevel >= LaunchProtocolLevel.judging else { return retained.packets.stopQueueing() }
+        if let packets = retained.packets.startQueueing(own: plan.ownAddress.v4) { send(.packets, [packets]) }
     }
 
     /// Starts a child process that the sidecar has requested.
@@ -252,7 +252,7 @@ struct SidecarSupervision {
             arguments = [StackLaunch.subcommand, network.message.datapath.rawValue, own.description]
             childDescriptors = [descriptors[0], tap]
             // Stop the old stack first, so that it can't re-enable the TAP offloads.
-            children.end(.stack)
+            children.killAll(.stack)
             if mesh_set_tap_offloads(tap, 0) == 0 { variables = ["\(MESH_TAP_OFFLOADS_VARIABLE)=1"] }
         case .scripts: arguments = [ScriptLaunch.subcommand]
         case .http: arguments = [HTTPLaunch.subcommand]
@@ -267,9 +267,9 @@ struct SidecarSupervision {
     }
 
     /// Handles the exit of `process`, and returns whether it was an old gateway or a child started for the sidecar.
-    mutating func reapedChild(_ process: pid_t, status: WaitStatus) -> Bool {
+    mutating func handleChildExit(_ process: pid_t, status: WaitStatus) -> Bool {
         guard let control = predecessors.removeValue(forKey: process) else {
-            return children.reaped(process, status: status)
+            return children.handleChildExit(process, status: status)
         }
         close(control)
         return true
@@ -283,7 +283,7 @@ struct SidecarSupervision {
     }
 
     /// Asks the sidecar to notify callers that the program is stopping. Returns false if it can't.
-    func leave() -> Bool {
+    func announceShutdown() -> Bool {
         guard isReady, control >= 0, protocolLevel >= LaunchProtocolLevel.leaving else { return false }
         send(.leave)
         return true

@@ -51,7 +51,7 @@ package struct DirectSignals: Sendable {
 
     package init() {}
 
-    package mutating func note(_ signal: Int32, at nanoseconds: UInt64) { times[signal] = nanoseconds }
+    package mutating func record(_ signal: Int32, at nanoseconds: UInt64) { times[signal] = nanoseconds }
 
     /// Returns whether init has just received the forwarded `signal` directly too. Each direct signal matches only once.
     package mutating func consume(_ signal: Int32, at nanoseconds: UInt64) -> Bool {

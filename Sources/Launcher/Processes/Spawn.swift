@@ -24,7 +24,7 @@ enum Spawn {
             dup2(stdin, 0)
             dup2(ends[1], 1)
             if isSilent { dup2(open("/dev/null", O_WRONLY), 2) }
-            ChildProcess.execute(words, environment: OwnEnvironment.pointers())
+            ChildProcess.execute(words, environment: MeshProcessEnvironment.pointers())
         }
         close(ends[1])
         defer { close(ends[0]) }
@@ -44,7 +44,7 @@ enum Spawn {
     ///   - errorOutput: the daemon's standard error; /dev/null by default.
     ///   - standing: its resource limits and priority, which replace the inherited ones.
     ///   - variables: environment variables that override the launcher's.
-    static func detach(
+    static func startDaemon(
         _ words: [String], errorOutput: Int32? = nil, standing: mesh_standing, variables: [String] = []
     ) throws(LaunchFailure) {
         let hasStarted: Bool = ChildProcess.forkDetached(inNewSession: true) {
@@ -54,7 +54,7 @@ enum Spawn {
             chdir("/")
             var standing = standing
             mesh_take_standing(&standing)
-            ChildProcess.execute(words, environment: OwnEnvironment.pointers(own: variables))
+            ChildProcess.execute(words, environment: MeshProcessEnvironment.pointers(own: variables))
         }
         try checked(hasStarted ? 0 : -1, "cannot start \(words[0])", fix: ProcessLimits.fix)
     }

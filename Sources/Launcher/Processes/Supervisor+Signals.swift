@@ -14,17 +14,17 @@ extension Supervisor {
             // Ignore the launcher's own SIGXFSZ, raised when the log reaches the file size limit. The signal isn't meant for the
             // program.
             if signal.number == SIGXFSZ, signal.process == launcher { continue }
-            if recovery.take(signal) { continue }
+            if recovery.handleSignal(signal) { continue }
             switch SignalRoute(signal: signal.number, code: signal.code) {
             case .reap: reap()
             case _
             where isRunning && plan.configuration.isBeside && [SIGTERM, SIGINT].contains(signal.number):
-                if leaveDeadline == nil { startLeaving() } else { finishLeaving() }
+                if leaveDeadline == nil { beginGracefulStop() } else { finishGracefulStop() }
             case _ where !isRunning || plan.configuration.isGateway: applyDefaultAction(signal.number)
             case _
             where signal.number == SIGTERM && signal.code == -1
                 && signal.value == LaunchProtocolLevel.leaveValue:
-                startLeaving()
+                beginGracefulStop()
             case let route where group != nil: forwardToPrograms(signal, route)
             case .ignore: continue
             case .forward:
@@ -38,21 +38,21 @@ extension Supervisor {
 
     /// Notifies callers before stopping the program, when the runner replaces this instance. With `--beside`, the
     /// sidecar also waits for its connections to end.
-    private func startLeaving() {
+    private func beginGracefulStop() {
         guard leaveDeadline == nil else { return }
         let timeout: MonotonicTime.Duration =
             plan.configuration.isBeside ? BesideMode.drainTimeout : Limits.leavingDuration
         leaveDeadline = MonotonicTime.current().nanoseconds &+ timeout.nanoseconds
-        if !sidecar.leave() { finishLeaving() }
+        if !sidecar.announceShutdown() { finishGracefulStop() }
     }
 
-    func finishLeaving() {
+    func finishGracefulStop() {
         guard leaveDeadline != nil else { return }
         leaveDeadline = nil
         if plan.configuration.isBeside {
             stopGateway()
         } else if group != nil {
-            group?.pass(SIGTERM, isLast: true)
+            group?.forwardSignal(SIGTERM, isLast: true)
         } else {
             sendToInit(.forward(signal: SIGTERM, value: nil))
         }
@@ -67,7 +67,7 @@ extension Supervisor {
         guard route == .forward || [SIGINT, SIGQUIT, SIGHUP].contains(signal.number) else { return }
         // SIGHUP from kill(1) requests a reload, but SIGHUP from a closed terminal requests a stop.
         let isLast = [SIGTERM, SIGINT, SIGQUIT].contains(signal.number) || route == .forwardToOutsider
-        group?.pass(signal.number, isLast: isLast)
+        group?.forwardSignal(signal.number, isLast: isLast)
     }
 
     /// Applies a signal's default action to the launcher while there is no program to receive it.

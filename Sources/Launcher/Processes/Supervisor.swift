@@ -58,14 +58,14 @@ final class Supervisor {
     private var nodeRequests = 0
     /// When startup times out, in nanoseconds; nil while waiting indefinitely for volumes.
     private var startDeadline: UInt64?
-    private var lateStart = LateStart()
+    private var lateStart = SlowStartDiagnosis()
     /// When `cleanUpAfterStart` is due, in nanoseconds; nil once it has run.
     private var cleanupAt: UInt64?
     /// Watches the runner. Set only for a managed workload, once it is running.
     private var runner: RunnerWatch?
     var lease = LeaseWatch()
     private(set) var guest: GuestRenewal?
-    private var calls = WaitingCalls()
+    private var calls = PendingConnectionWait()
     /// The delay before `cleanUpAfterStart`, in nanoseconds, so that it doesn't compete with the program's startup for CPU.
     private static let cleanupDelay: UInt64 = 1_000_000_000
 
@@ -95,7 +95,7 @@ final class Supervisor {
     func run() -> Outcome {
         var polled = [Poll.Source](repeating: .input(-1), count: 11)
         while true {
-            if let outcome, !isRunning || calls.mayEnd(sidecar, at: MonotonicTime.current().nanoseconds) {
+            if let outcome, !isRunning || calls.canExit(sidecar, at: MonotonicTime.current().nanoseconds) {
                 return outcome
             }
             polled[0].descriptor = signalDescriptor
@@ -109,7 +109,7 @@ final class Supervisor {
             polled[7].descriptor = isRunning ? directory.orders.listener : -1
             polled[8].descriptor = runner?.process ?? -1
             polled[9].descriptor = isRunning ? ports.channel : -1
-            polled[10].descriptor = docker?.watched ?? -1
+            polled[10].descriptor = docker?.descriptorToPoll ?? -1
             if let group {
                 polled.replaceSubrange(11..., with: group.descriptors.map(Poll.Source.input))
             }
@@ -119,13 +119,13 @@ final class Supervisor {
             if polled[2].isReady { readInitReports() }
             if polled[3].isReady { readSidecarMessages() }
             if polled[4].isReady { notify?.relay() }
-            if polled[5].isReady { log?.take(0) }
-            if polled[6].isReady { log?.take(1) }
+            if polled[5].isReady { log?.readStream(0) }
+            if polled[6].isReady { log?.readStream(1) }
             if polled[7].isReady { acceptExecClients() }
             if polled[8].isReady { runner?.runnerEnded(at: MonotonicTime.current().nanoseconds) }
-            if polled[9].isReady, !ports.takeForwarded(for: sidecar) { stopGateway() }
+            if polled[9].isReady, !ports.receiveForwardedSockets(for: sidecar) { stopGateway() }
             if polled[10].isReady { docker?.startServer() }
-            for entry in polled[11...] where entry.isReady { group?.take(entry.descriptor) }
+            for entry in polled[11...] where entry.isReady { group?.handleReadable(entry.descriptor) }
             if polled[0].isReady { handleSignals() }
             handleTimers()
         }
@@ -137,7 +137,8 @@ final class Supervisor {
         let deadlines =
             isRunning
             ? [
-                sidecar.nextDeadline, group?.next, cleanupAt, runner?.next, lease?.next, leaveDeadline,
+                sidecar.nextDeadline, group?.nextDeadline, cleanupAt, runner?.next, lease?.next,
+                leaveDeadline,
                 calls.next, recovery.next, guest?.next,
             ] : [startDeadline]
         guard let due = deadlines.compactMap({ $0 }).min() else { return -1 }
@@ -151,22 +152,22 @@ final class Supervisor {
             if let startDeadline, now >= startDeadline, outcome == nil { handleLateStart() }
             return
         }
-        lease?.act(at: now)
+        lease?.refreshDeadline(at: now)
         // Errors are ignored here, because a failed restart is retried after a backoff.
         try? sidecar.handleTimers(at: now, launcher: launcher)
         if let due = cleanupAt, now >= due { cleanUpAfterStart() }
-        if let due = leaveDeadline, now >= due { finishLeaving() }
+        if let due = leaveDeadline, now >= due { finishGracefulStop() }
         if let due = recovery.next, now >= due { recoverDirectory() }
-        runner?.act(at: now)
-        guest?.act(at: now)
-        group?.act()
+        runner?.restartIfNeeded(at: now)
+        guest?.renewIfDue(at: now)
+        group?.performDueActions()
         if let status = group?.outcome, outcome == nil {
             outcome = .workload(waitStatus: status, failure: nil)
         }
     }
 
     private func handleLateStart() {
-        let step: LateStart.Step = !sidecar.isReady ? .sidecar : hasNetwork ? .files : .network
+        let step: SlowStartDiagnosis.Step = !sidecar.isReady ? .sidecar : hasNetwork ? .files : .network
         switch lateStart.review(
             step, of: sidecar.isReady ? [builder, initProcess] : [sidecar.processID], plan)
         {
@@ -268,32 +269,32 @@ final class Supervisor {
     private func handle(_ message: SidecarMessage?, _ descriptors: [Int32]) {
         switch message {
         case .ready:
-            sidecar.becameReady(at: MonotonicTime.current().nanoseconds)
+            sidecar.markReady(at: MonotonicTime.current().nanoseconds)
             startWorkloadIfReady()
         case .failed(let reason): if !isRunning { fail(reason, fix: "") }
         case .needsNode: startNode()
         case .startStack: sidecar.start(.stack, descriptors, launcher: launcher)
-        case .endStack: sidecar.children.end(.stack)
+        case .endStack: sidecar.children.killAll(.stack)
         case .startScripts: sidecar.start(.scripts, descriptors, launcher: launcher)
-        case .endScripts: sidecar.children.end(.scripts)
+        case .endScripts: sidecar.children.killAll(.scripts)
         case .startState: sidecar.start(.state, descriptors, launcher: launcher)
-        case .endState: sidecar.children.end(.state)
+        case .endState: sidecar.children.killAll(.state)
         case .startHTTP: sidecar.start(.http, descriptors, launcher: launcher)
-        case .refused(let what): refusals.tell(what)
+        case .refused(let what): refusals.report(what)
         case .speaks(let version): sidecar.setProtocolLevel(version)
         case .keep(let name): sidecar.retain(name, descriptors)
         case .release(let name): sidecar.release(name)
         case .goOn(let dial): sidecar.resumeDial(dial)
         case .verdict(let packet, let passes): sidecar.setVerdict(packet, passes: passes)
-        case .left: finishLeaving()
+        case .left: finishGracefulStop()
         case .openPort(let line):
             if plan.configuration.isGateway || plan.configuration.workload == .sites {
                 ports.open(line, for: sidecar)
             }
         // Old gateways get no config updates, so they must not serve clients that the new config rejects.
-        case .keepPorts(let lines): if ports.keep(lines) { sidecar.stopPredecessors() }
+        case .keepPorts(let lines): if ports.closeAllExcept(lines) { sidecar.stopPredecessors() }
         case .handsOver: if isRunning { sidecar.startHandover(at: MonotonicTime.current().nanoseconds) }
-        case .clientRefused: ports.tellForward()
+        case .clientRefused: ports.reportUnservedClient()
         case .draining, .undelivered, .unknown, nil: return
         }
     }
@@ -314,7 +315,7 @@ final class Supervisor {
         close(directory.orders.listener)
         guard !plan.configuration.isGateway else { return }
         for socket in plan.published { close(socket) }
-        _ = ports.keep([])
+        _ = ports.closeAllExcept([])
     }
 
     private func startNode() {
@@ -322,7 +323,7 @@ final class Supervisor {
         if isRunning { recovery.schedule() }
         nodeRequests += 1
         do throws(LaunchFailure) {
-            try NodeStart.onRequest(
+            try NodeStart.startForSidecar(
                 plan.paths, givesUp: !isRunning && nodeRequests > Limits.nodeStartsMaximum)
         } catch {
             // Once the program is running, the sidecar retries, and its log and `mesh check` report the problem.
@@ -334,12 +335,12 @@ final class Supervisor {
         guard !isRunning, outcome == nil, sidecar.isReady,
             hasNetwork && workload != 0 || plan.configuration.isGateway
         else { return }
-        guard lease?.act(at: MonotonicTime.current().nanoseconds) != false else {
+        guard lease?.refreshDeadline(at: MonotonicTime.current().nanoseconds) != false else {
             return fail("this host doesn't hold the lease to run the service", fix: "see mesh ps")
         }
         isRunning = true
         if plan.configuration.isGateway {
-            ports.tellForward()
+            ports.reportUnservedClient()
         } else {
             _ = write(startPipe, [1], 1)
             close(startPipe)
@@ -355,8 +356,8 @@ final class Supervisor {
     func cleanUpAfterStart(isExiting: Bool = false) {
         guard cleanupAt != nil else { return }
         cleanupAt = nil
-        InstanceDirectory.sweep(plan.paths)
-        RunViewStore.sweep()
+        InstanceDirectory.removeAbandoned(plan.paths)
+        RunViewStore.removeAbandoned()
         guard !isExiting else { return }
         recoverDirectory()
         mesh_release_start_memory()
@@ -364,7 +365,7 @@ final class Supervisor {
 
     // MARK: Children
 
-    func sendToInit(_ order: InitOrder) {
+    func sendToInit(_ order: InitCommand) {
         if initChannel >= 0 { Packet.send(order.encoded(), to: initChannel) }
     }
 
@@ -372,7 +373,7 @@ final class Supervisor {
     private func acceptExecClients() {
         while let connection = directory.orders.accept() {
             if initChannel >= 0 {
-                Packet.send(InitOrder.serve.encoded(), descriptors: [connection], to: initChannel)
+                Packet.send(InitCommand.serve.encoded(), descriptors: [connection], to: initChannel)
             }
             close(connection)
         }
@@ -391,9 +392,9 @@ final class Supervisor {
             case builder: builderExited(status)
             case sidecar.processID: sidecarExited(status)
             case initProcess: initExited(status)
-            case _ where sidecar.reapedChild(child, status: WaitStatus(raw: status)): continue
-            case _ where docker?.reaped(child, status: status) == true: continue
-            case _ where guest?.reaped(child, status: status) == true: continue
+            case _ where sidecar.handleChildExit(child, status: WaitStatus(raw: status)): continue
+            case _ where docker?.handleChildExit(child, status: status) == true: continue
+            case _ where guest?.handleChildExit(child, status: status) == true: continue
             default: unknownChildren[child] = status
             }
         }
@@ -407,8 +408,8 @@ final class Supervisor {
     }
 
     private func sidecarExited(_ status: Int32) {
-        sidecar.exited(at: MonotonicTime.current().nanoseconds, isClean: status == 0)
-        if plan.configuration.isBeside { finishLeaving() }
+        sidecar.handleExit(at: MonotonicTime.current().nanoseconds, isClean: status == 0)
+        if plan.configuration.isBeside { finishGracefulStop() }
         guard !isRunning else { return }
         fail(
             "mesh-sidecar ended with \(WaitStatus(raw: status).text) before it was ready",

@@ -25,21 +25,21 @@ struct WorkloadProcess {
             }
             if transfer == nil {
                 try enterWorkingDirectory()
-                try plan.image?.rights.take(streams: [0, 1, 2] + plan.output)
+                try plan.image?.rights.apply(streams: [0, 1, 2] + plan.output)
             }
         } catch {
             Packet.send(InitReport.failed(error.description).encoded(), to: channel)
             _exit(ExitCode.ownFailure)
         }
         let arguments = CStrings(plan.command)
-        let environment = CStrings(WorkloadProcess.own(plan.environment))
+        let environment = CStrings(WorkloadProcess.withOwnWatchdogPID(plan.environment))
         Packet.send(InitReport.prepared.encoded(), to: channel)
         guard WorkloadProcess.awaitByte(start) else { _exit(ExitCode.ownFailure) }
         if let transfer {
             Descriptors.closeAll(but: [])
             transfer.run(rights: plan.image?.rights)
         }
-        if !plan.configuration.programs.isEmpty { WorkloadProcess.holdPlace() }
+        if !plan.configuration.programs.isEmpty { WorkloadProcess.runAsPlaceholder() }
         for (index, stream) in plan.output.enumerated() { dup2(stream, Int32(index) + 1) }
         Descriptors.closeAll(but: [channel] + plan.executable.descriptors + plan.handed)
         signals.restore()
@@ -53,7 +53,7 @@ struct WorkloadProcess {
     private var executable: ExecutableImage {
         guard plan.image != nil, plan.executable.file == nil else { return plan.executable }
         let path = WorkloadEnvironment(plan.environment).value("PATH")
-        guard case .found(let found) = Programs.search(plan.command[0], path: path) else {
+        guard case .found(let found) = ExecutableLocator.search(plan.command[0], path: path) else {
             return plan.executable
         }
         return ExecutableImage.open(found)
@@ -61,7 +61,7 @@ struct WorkloadProcess {
 
     /// Sleeps indefinitely as the placeholder process of a multi-program workload. The placeholder keeps the namespaces alive,
     /// blocks all signals, and can't be inspected by the workload.
-    private static func holdPlace() -> Never {
+    private static func runAsPlaceholder() -> Never {
         mesh_set_dumpable(0)
         let null = open("/dev/null", O_RDWR)
         for stream: Int32 in 0...2 { dup2(null, stream) }
@@ -84,7 +84,7 @@ struct WorkloadProcess {
         guard let directory = plan.workingDirectory else { return }
         guard plan.image == nil else {
             try checked(
-                chdir(directory.terminated), "cannot change to the directory \(directory) in the image"
+                chdir(directory.cString), "cannot change to the directory \(directory) in the image"
             ) {
                 _ in
                 "set the key `folder` to another directory"
@@ -92,8 +92,9 @@ struct WorkloadProcess {
             return
         }
         let name = directory.description
-        let isHidden = plan.masks.hides(name) || MountSetup.replaced.contains { MaskPlan.holds($0, name) }
-        guard chdir(directory.terminated) < 0, isHidden else { return }
+        let isHidden =
+            plan.masks.hides(name) || MountSetup.replaced.contains { MaskPlan.containsPath($0, name) }
+        guard chdir(directory.cString) < 0, isHidden else { return }
         throw LaunchFailure(
             "the working directory \(directory) is hidden from the workload",
             fix: "start the workload from another directory")
@@ -101,7 +102,7 @@ struct WorkloadProcess {
 
     /// Returns `environment` with WATCHDOG_PID set to this process's PID, because the watchdog applies only to the process that
     /// it names.
-    private static func own(_ environment: [SystemText]) -> [SystemText] {
+    private static func withOwnWatchdogPID(_ environment: [SystemText]) -> [SystemText] {
         environment.map {
             $0.bytes.starts(with: "WATCHDOG_PID=".utf8) ? SystemText("WATCHDOG_PID=\(getpid())") : $0
         }

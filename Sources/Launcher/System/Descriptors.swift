@@ -15,7 +15,7 @@ enum Descriptors {
     }
 
     /// Opens /dev/null on any standard stream that the caller left closed, so that no other file gets its number.
-    static func fillStreams() {
+    static func ensureStandardStreams() {
         for stream: Int32 in 0...2 where fcntl(stream, F_GETFD) < 0 {
             // open returns the lowest free descriptor, which is this stream's.
             _ = open("/dev/null", O_RDWR)

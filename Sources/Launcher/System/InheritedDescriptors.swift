@@ -15,7 +15,7 @@ struct InheritedDescriptors {
     private var closed: [(descriptor: Int32, kind: String)] = []
 
     /// Classifies all open descriptors and closes the unsafe ones. Must be called before this process opens anything.
-    static func take() -> InheritedDescriptors {
+    static func captureAndCloseUnsafe() -> InheritedDescriptors {
         var handed = InheritedDescriptors()
         for descriptor in FileBytes.names(in: "/proc/self/fd").compactMap({ Int32($0) }).sorted()
         where descriptor > 2 {
@@ -23,7 +23,7 @@ struct InheritedDescriptors {
             // Skip the directory listing's own descriptor, which is now closed, and close-on-exec ones, which weren't meant to be
             // inherited.
             guard flags >= 0, flags & FD_CLOEXEC == 0 else { continue }
-            if let kind = wayAround(descriptor) {
+            if let kind = unsafeKind(descriptor) {
                 handed.closed.append((descriptor, kind))
             } else {
                 handed.kept.append(descriptor)
@@ -34,7 +34,7 @@ struct InheritedDescriptors {
     }
 
     /// Returns a description of the descriptor's type if the program must not inherit it; otherwise nil.
-    private static func wayAround(_ descriptor: Int32) -> String? {
+    private static func unsafeKind(_ descriptor: Int32) -> String? {
         var status = stat()
         guard fstat(descriptor, &status) == 0 else { return "not a file" }
         switch status.st_mode & S_IFMT {
@@ -53,7 +53,7 @@ struct InheritedDescriptors {
     /// Warns about closed descriptors that the program seems to expect. The rest were presumably leaked by the parent process.
     func warn(to plan: LaunchPlan) {
         for (descriptor, kind) in closed
-        where InheritedDescriptors.isNamed(descriptor, by: plan.command, plan.environment) {
+        where InheritedDescriptors.isReferenced(descriptor, by: plan.command, plan.environment) {
             StandardStreams.printError(
                 "descriptor \(descriptor) is \(kind) and is not inherited: it could bypass the sidecar"
             )
@@ -62,11 +62,13 @@ struct InheritedDescriptors {
 
     /// Returns whether an argument or variable appears to refer to `descriptor`, as in `/dev/fd/5`, `--passphrase-fd 5` or
     /// `NODE_CHANNEL_FD=5`.
-    static func isNamed(_ descriptor: Int32, by command: [SystemText], _ environment: [SystemText]) -> Bool {
+    static func isReferenced(_ descriptor: Int32, by command: [SystemText], _ environment: [SystemText])
+        -> Bool
+    {
         let words = command.prefix(wordsMaximum).map { $0.description.lowercased() }
         let pairs = zip([""] + words, words)
         if pairs.contains(where: { before, word in
-            (word.includes("fd") || before.hasSuffix("fd")) && has(descriptor, word)
+            (word.includes("fd") || before.hasSuffix("fd")) && containsNumber(descriptor, word)
         }) {
             return true
         }
@@ -74,13 +76,14 @@ struct InheritedDescriptors {
             let parts = variable.description.split(separator: "=", maxSplits: 1)
             guard parts.count == 2 else { return false }
             let name = parts[0].uppercased()
-            return (name.includes("FD") || name.includes("SOCKET")) && has(descriptor, String(parts[1]))
+            return (name.includes("FD") || name.includes("SOCKET"))
+                && containsNumber(descriptor, String(parts[1]))
         }
     }
 
     private static let wordsMaximum = 256
 
-    private static func has(_ descriptor: Int32, _ text: String) -> Bool {
+    private static func containsNumber(_ descriptor: Int32, _ text: String) -> Bool {
         text.split { !$0.isNumber }.contains { Int32($0) == descriptor }
     }
 }

@@ -13,7 +13,7 @@ struct Packet {
 
     static let bytesMaximum = 65_536
 
-    enum Arrival {
+    enum ReceiveResult {
         case packet(Packet)
         /// No packet is available yet on a non-blocking socket.
         case nothing
@@ -35,7 +35,7 @@ struct Packet {
         mesh_send(socket, bytes, bytes.count, descriptors, descriptors.count) == bytes.count
     }
 
-    static func receive(from socket: Int32) -> Arrival {
+    static func receive(from socket: Int32) -> ReceiveResult {
         var descriptors = [Int32](repeating: -1, count: MESH_DESCRIPTORS_MAXIMUM)
         var count = 0
         var sender: pid_t = 0

@@ -27,7 +27,7 @@ package struct SystemText: Hashable, Sendable, CustomStringConvertible {
     var text: String? { String(validating: bytes, as: UTF8.self) }
 
     /// The bytes as a NUL-terminated C string.
-    var terminated: [CChar] { bytes.map { CChar(truncatingIfNeeded: $0) } + [0] }
+    var cString: [CChar] { bytes.map { CChar(truncatingIfNeeded: $0) } + [0] }
 
     /// This process's command-line arguments, starting with the executable's name.
     static let arguments = list(mesh_arguments())
@@ -47,5 +47,5 @@ package struct SystemText: Hashable, Sendable, CustomStringConvertible {
 }
 
 extension CStrings {
-    init(_ texts: [SystemText]) { self.init(copies: texts.map { strdup($0.terminated) }) }
+    init(_ texts: [SystemText]) { self.init(copies: texts.map { strdup($0.cString) }) }
 }

@@ -9,12 +9,12 @@ import Workloads
 
 extension FileTransfer {
     /// The file transfer that this launch should run on a stopped instance, read from the environment; nil for a normal launch.
-    static var ofLaunch: FileTransfer? {
+    static var fromEnvironment: FileTransfer? {
         Directories.environment(variableName).flatMap(FileTransfer.init(variableValue:))
     }
 
     /// Runs the transfer and exits. `rights` holds the image's user, and is nil for a host program.
-    func run(rights: ImageRights?) -> Never {
+    func run(rights: ImageCredentials?) -> Never {
         ChildProcess.resetSignals()
         let root = WorkloadRoot()
         let top: [UInt8] = Array(directory.utf8)
@@ -67,7 +67,7 @@ struct WorkloadRoot {
     }
 
     func open(_ path: [UInt8], _ flags: Int32) throws(TransferFailure) -> Int32 {
-        let file: Int32 = mesh_open_inside(descriptor, SystemText(path).terminated, flags)
+        let file: Int32 = mesh_open_inside(descriptor, SystemText(path).cString, flags)
         guard file >= 0 else { throw TransferFailure("open", path) }
         return file
     }

@@ -84,7 +84,7 @@ struct TreeUnpacker {
         var current: [UInt8] = directory
         for part in parts.dropLast() {
             let above: Int32 = try root.open(current, flags)
-            mkdirat(above, SystemText(part).terminated, 0o755)
+            mkdirat(above, SystemText(part).cString, 0o755)
             close(above)
             current = WorkloadRoot.joined(current, part)
         }
@@ -103,7 +103,7 @@ struct TreeUnpacker {
         guard let kind = header.kind, kind != .device else {
             throw TransferFailure("create", path, "devices and sparse files aren't supported")
         }
-        let (parent, name): (Int32, [CChar]) = (try openParent(of: parts), SystemText(last).terminated)
+        let (parent, name): (Int32, [CChar]) = (try openParent(of: parts), SystemText(last).cString)
         defer { close(parent) }
         func check(_ result: Int32) throws(TransferFailure) {
             guard result >= 0 else { throw TransferFailure("create", path) }
@@ -126,8 +126,8 @@ struct TreeUnpacker {
             let first: [[UInt8]] = try components(of: header.target)
             let other: Int32 = try openParent(of: first)
             defer { close(other) }
-            return try check(linkat(other, SystemText(first.last ?? []).terminated, parent, name, 0))
-        case .link: try check(symlinkat(SystemText(header.target).terminated, parent, name))
+            return try check(linkat(other, SystemText(first.last ?? []).cString, parent, name, 0))
+        case .link: try check(symlinkat(SystemText(header.target).cString, parent, name))
         case .pipe, .device: try check(mkfifoat(parent, name, mode_t(header.mode)))
         }
         if let (user, group) = owners(header) { fchownat(parent, name, user, group, AT_SYMLINK_NOFOLLOW) }

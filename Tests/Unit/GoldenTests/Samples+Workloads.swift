@@ -118,9 +118,10 @@ extension Samples {
         try add(
             "init-order",
             [
-                InitOrder.forward(signal: 2, value: nil), .forward(signal: 34, value: -1), .hangUp(signal: 1),
+                InitCommand.forward(signal: 2, value: nil), .forward(signal: 34, value: -1),
+                .hangUp(signal: 1),
                 .serve,
-            ], write: { $0.encoded() }, read: InitOrder.init)
+            ], write: { $0.encoded() }, read: InitCommand.init)
         let orders = bareAndFull(ProgramExecRequest(words: [[1]])) {
             $0.environment = [[2]]
             $0.directory = [3]

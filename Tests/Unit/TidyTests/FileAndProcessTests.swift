@@ -10,9 +10,9 @@ struct FileAndProcessTests {
             #"\b(mesh_fork|vfork|posix_spawnp?|popen|mesh_clone)\("#, use: "ChildProcess",
             except: [
                 "EarlyLaunch": "clones into a new user namespace",
-                "Builder": "clones a sibling into new namespaces",
-                "InitialProcess": "clones into new user and mount namespaces",
-                "OrderedPrograms": "clones as the init does for the main program",
+                "NamespaceBuilder": "clones a sibling into new namespaces",
+                "InitProcess": "clones into new user and mount namespaces",
+                "RequestedPrograms": "clones as the init does for the main program",
                 "ProgramNamespace": "clones into a pid namespace",
             ])
     }

@@ -88,7 +88,7 @@ struct ConfigurationOverridesTests {
             ("a" + String(repeating: "-", count: 80), "a-abc123"),
         ])
     func madeUp(program: String, expected: String) {
-        let name = ConfigurationOverrides.madeUpName(program: program, suffix: "abc123")
+        let name = ConfigurationOverrides.generatedName(program: program, suffix: "abc123")
         #expect(name == expected)
         #expect(WorkloadName.isDNSLabel(name))
     }
@@ -143,7 +143,7 @@ struct ConfigurationOverridesTests {
         let flags = try overrides(
             "--name=web", "--serve=80", "--accept=spiffe://example.org/ns/shop/w/client:80",
             "--call=spiffe://example.org/ns/shop/w/db:5432")
-        #expect(flags.spellsDomain)
+        #expect(flags.includesTrustDomain)
         let merged = try flags.configuration(
             over: nil, command: ["x"], suffix: "abc123", trustDomain: "example.org")
         #expect(merged.accepts.map(\.from.description) == ["shop/client"])
@@ -153,7 +153,7 @@ struct ConfigurationOverridesTests {
             try flags.configuration(over: nil, command: ["x"], suffix: "abc123", trustDomain: "else")
         }
         #expect(failure?.description.contains("is in the trust domain \"example.org\"") == true)
-        #expect(try !overrides("--call=shop/db").spellsDomain)
+        #expect(try !overrides("--call=shop/db").includesTrustDomain)
     }
 
     @Test("a canonical form at the limit is accepted, one byte more refused")

@@ -71,7 +71,7 @@ struct MaskPlanTests {
 
     @Test("the mask candidates include mesh's own directories and the host's session and daemon sockets")
     func candidates() {
-        let user = MaskPlan.candidates(
+        let user = MaskPlan.candidatePaths(
             own: ["/a", "/b"], sessionDirectory: "/run/session", multiplexers: ["/tmp/tmux-0"])
         for place in [
             "/a", "/b", "/run/session", "/run/user", "/tmp/tmux-0", "/run/mesh", "/run/dbus",

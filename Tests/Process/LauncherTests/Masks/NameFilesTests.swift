@@ -8,7 +8,7 @@ import Workloads
 struct NameFilesTests {
     private func hosts(_ file: String, host: String, hasState: Bool = false) throws -> [String] {
         let workload = try WorkloadName(namespace: "shop", name: "web")
-        let text = NameFiles.hosts(
+        let text = ResolverFiles.hostsFile(
             workload, own: 0xC612_2A07, host: host, file: Array(file.utf8), hasState: hasState)
         return text.split(separator: "\n").map(String.init)
     }
@@ -59,7 +59,7 @@ struct NameFilesTests {
     func resolver() {
         let file =
             "# made by hand\nnameserver 10.0.0.1\nsearch example.com corp.example\noptions edns0 timeout:30\n"
-        let text = NameFiles.resolver(host: Array(file.utf8))
+        let text = ResolverFiles.resolvConf(host: Array(file.utf8))
         #expect(
             text == """
                 nameserver 198.18.0.53
@@ -72,14 +72,14 @@ struct NameFilesTests {
         #expect(WorkloadResolver.isConfigured(in: Array(text.utf8)))
         #expect(!WorkloadResolver.isConfigured(in: Array(file.utf8)))
         #expect(
-            NameFiles.resolver(host: [])
+            ResolverFiles.resolvConf(host: [])
                 == "nameserver 198.18.0.53\noptions timeout:2 attempts:5 ndots:0\noptions timeout:5 timeout:2\n"
         )
     }
 
     @Test("a program waits long enough for the host's second name server")
     func secondServer() {
-        let text = NameFiles.resolver(host: Array("nameserver 10.0.0.1\nnameserver 10.0.0.2\n".utf8))
+        let text = ResolverFiles.resolvConf(host: Array("nameserver 10.0.0.1\nnameserver 10.0.0.2\n".utf8))
         #expect(text.hasSuffix("\noptions timeout:7 timeout:2\n"))
     }
 }

@@ -40,7 +40,7 @@ import Testing
                 (99, 10, nil, true, false),
             ]
         for (modified, changed, ownWrite, isGated, isKept) in cases {
-            let removal = RunRemoval(
+            let removal = RunDeletionTimes(
                 modified: modified, changed: changed, viewModified: 10, ownWrite: ownWrite,
                 knowsOwnWrites: isGated)
             #expect(removal.isFollowedByWrite == isKept, "\(removal)")

@@ -4,24 +4,24 @@ import Testing
 
 @Suite("Identity plans")
 struct IdentityPlanTests {
-    typealias Extent = IdentityPlan.Extent
+    typealias Extent = IDMappingPlan.Extent
 
     @Test("--user keep maps the caller to root in the outer namespace, and back to itself in the inner one")
     func keep() {
-        let plan = IdentityPlan.keep(user: 1000, group: 100)
-        #expect(IdentityPlan.text(plan.users) == "0 1000 1\n")
-        #expect(IdentityPlan.text(plan.groups) == "0 100 1\n")
-        #expect(IdentityPlan.text(plan.innerUsers) == "1000 0 1\n")
-        #expect(IdentityPlan.text(plan.innerGroups) == "100 0 1\n")
+        let plan = IDMappingPlan.keepingCallerIDs(user: 1000, group: 100)
+        #expect(IDMappingPlan.mapFileText(plan.users) == "0 1000 1\n")
+        #expect(IDMappingPlan.mapFileText(plan.groups) == "0 100 1\n")
+        #expect(IDMappingPlan.mapFileText(plan.innerUsers) == "1000 0 1\n")
+        #expect(IDMappingPlan.mapFileText(plan.innerGroups) == "100 0 1\n")
         #expect(plan.writer == .anybody && plan.isKept)
         #expect(plan.pingGroups == 0...0)
     }
 
     @Test("root's whole range is what its own namespace has, in both namespaces")
     func wholeRange() throws {
-        let own = try #require(IdentityPlan.extents("         0       1000          1\n 1 100000 65536\n"))
-        let plan = IdentityPlan.wholeRange(users: own, groups: [Extent(0, 0, 4_294_967_295)])
-        #expect(IdentityPlan.text(plan.users) == "0 0 1\n1 1 65536\n")
+        let own = try #require(IDMappingPlan.extents("         0       1000          1\n 1 100000 65536\n"))
+        let plan = IDMappingPlan.wholeRange(users: own, groups: [Extent(0, 0, 4_294_967_295)])
+        #expect(IDMappingPlan.mapFileText(plan.users) == "0 0 1\n1 1 65536\n")
         #expect(plan.innerUsers == plan.users)
         #expect(plan.writer == .launcher && !plan.isKept)
         // The sysctl knows no group above 2^31 - 1.
@@ -30,22 +30,22 @@ struct IdentityPlanTests {
 
     @Test("an ordinary user maps to root, and its subordinate ranges to the following ids")
     func subordinate() {
-        let plan = IdentityPlan.subordinate(
+        let plan = IDMappingPlan.subordinate(
             user: 1000, group: 1000,
             userRanges: [
                 SubordinateRange(start: 100_000, count: 65_536), SubordinateRange(start: 300_000, count: 10),
             ],
             groupRanges: [SubordinateRange(start: 200_000, count: 65_536)])
-        #expect(IdentityPlan.text(plan.users) == "0 1000 1\n1 100000 65536\n65537 300000 10\n")
-        #expect(IdentityPlan.text(plan.innerUsers) == "0 0 1\n1 1 65536\n65537 65537 10\n")
-        #expect(IdentityPlan.text(plan.innerGroups) == "0 0 1\n1 1 65536\n")
+        #expect(IDMappingPlan.mapFileText(plan.users) == "0 1000 1\n1 100000 65536\n65537 300000 10\n")
+        #expect(IDMappingPlan.mapFileText(plan.innerUsers) == "0 0 1\n1 1 65536\n65537 65537 10\n")
+        #expect(IDMappingPlan.mapFileText(plan.innerGroups) == "0 0 1\n1 1 65536\n")
         #expect(plan.writer == .subordinate && !plan.isKept)
         #expect(plan.pingGroups == 0...0)
     }
 
     @Test("ranges past the last id are left out")
     func overflow() {
-        let plan = IdentityPlan.subordinate(
+        let plan = IDMappingPlan.subordinate(
             user: 0, group: 0,
             userRanges: [SubordinateRange(start: 1, count: .max), SubordinateRange(start: 1, count: 1)],
             groupRanges: [])
@@ -82,6 +82,6 @@ struct IdentityPlanTests {
         "a map file that holds something else isn't read",
         arguments: ["", "0 0", "a b c", "0 0 -1", "0 0 1 1"])
     func badMap(text: String) {
-        #expect(IdentityPlan.extents(text) == nil)
+        #expect(IDMappingPlan.extents(text) == nil)
     }
 }

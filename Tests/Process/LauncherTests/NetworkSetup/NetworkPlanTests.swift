@@ -7,7 +7,7 @@ import Workloads
 @Suite("Network plans")
 struct NetworkPlanTests {
     /// 198.18.42.7 and fd11:2233:4455::2a07
-    static let own = OwnAddress(
+    static let own = WorkloadAddresses(
         v4: 0xC612_2A07,
         v6: VirtualAddresses.v6(
             of: 0xC612_2A07,

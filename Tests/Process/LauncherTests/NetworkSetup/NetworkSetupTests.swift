@@ -15,7 +15,7 @@ private struct ScriptedMaker: NetworkMaker {
     var forbidsIPv6 = false
     var calls: [String] = []
 
-    mutating func enterNew(_ space: NetworkPlan.Space) { calls.append("enter \(space)") }
+    mutating func enterNewNamespace(_ space: NetworkPlan.Namespace) { calls.append("enter \(space)") }
     mutating func set(_ setting: NetworkPlan.Setting) -> Bool {
         calls.append("set \(setting.path.split(separator: "/").last!)")
         return hasIPv6 || !setting.path.contains("ipv6")
@@ -28,7 +28,7 @@ private struct ScriptedMaker: NetworkMaker {
         calls.append("tap")
         if refusesTAP { throw LaunchFailure("no tun here", fix: "") }
     }
-    mutating func perform(_ placed: NetworkPlan.Placed) throws(LaunchFailure) {
+    mutating func perform(_ placed: NetworkPlan.NamespacedStep) throws(LaunchFailure) {
         calls.append("\(placed.space)")
         let isIPv6 =
             switch placed.step {
@@ -41,7 +41,7 @@ private struct ScriptedMaker: NetworkMaker {
         calls.append("IPv6")
         if forbidsIPv6 || !hasIPv6 { throw LaunchFailure("no IPv6 here", fix: "") }
     }
-    mutating func abandon(_ space: NetworkPlan.Space) { calls.append("abandon \(space)") }
+    mutating func releaseNamespace(_ space: NetworkPlan.Namespace) { calls.append("abandon \(space)") }
 
     /// The calls, without the details.
     var main: [String] {

@@ -62,7 +62,7 @@ struct OutputLogTests {
             Array("no end".utf8),
         ] {
             #expect(write(log.writers[0], text, text.count) == text.count)
-            while log.take(0) {}
+            while log.readStream(0) {}
         }
         #expect(write(log.writers[1], "error\n", 6) == 6)
         for writer in log.writers { close(writer) }
@@ -87,7 +87,7 @@ struct OutputLogTests {
         let text = Array((0..<1_000).map { "line \($0)\n" }.joined().utf8)
         for _ in 0..<40 {
             #expect(write(log.writers[0], text, text.count) == text.count)
-            while log.take(0) {}
+            while log.readStream(0) {}
         }
         log.finish(.signal(SIGTERM))
         let content = try place.files()
@@ -107,7 +107,7 @@ struct OutputLogTests {
         for text in ["first\n", "second\n"] {
             var log = try place.log()
             #expect(write(log.writers[0], text, text.utf8.count) == text.utf8.count)
-            log.take(0)
+            log.readStream(0)
             let path = "\(place.paths.outputDirectory(try Self.web()))/0/\(MeshPaths.outputName)"
             let file = open(path, O_WRONLY | O_APPEND)
             _ = write(file, "2026", 4)

@@ -25,10 +25,10 @@ struct MessagesTests {
 
     @Test("orders survive the wire")
     func orders() {
-        let orders: [InitOrder] = [
+        let orders: [InitCommand] = [
             .forward(signal: 15, value: nil), .forward(signal: 34, value: -4711), .hangUp(signal: 1), .serve,
         ]
-        for order in orders { #expect(InitOrder(order.encoded()) == order) }
+        for order in orders { #expect(InitCommand(order.encoded()) == order) }
     }
 
     @Test(
@@ -37,6 +37,6 @@ struct MessagesTests {
     func garbage(bytes: [UInt8]) {
         #expect(BuilderReport(bytes) == nil)
         #expect(InitReport(bytes) == nil || bytes == [0x82, 0x02, 0x60])
-        #expect(InitOrder(bytes) == nil)
+        #expect(InitCommand(bytes) == nil)
     }
 }

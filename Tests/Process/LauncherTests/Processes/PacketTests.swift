@@ -8,7 +8,7 @@ import Testing
     func lastReport() throws {
         let (launcher, initial) = try Packet.pair()
         defer { close(launcher) }
-        Packet.send(InitOrder.serve.encoded(), to: launcher)
+        Packet.send(InitCommand.serve.encoded(), to: launcher)
         Packet.send(InitReport.ended(waitStatus: 3 << 8).encoded(), to: initial)
         close(initial)
         guard case .packet(let packet) = Packet.receive(from: launcher) else {

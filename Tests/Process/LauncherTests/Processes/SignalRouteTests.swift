@@ -38,11 +38,11 @@ struct SignalRouteTests {
         var direct = DirectSignals()
         func consume(_ signal: Int32, at time: UInt64) -> Bool { direct.consume(signal, at: time) }
         #expect(!consume(SIGTERM, at: 0))
-        direct.note(SIGTERM, at: 1000)
+        direct.record(SIGTERM, at: 1000)
         #expect(!consume(SIGINT, at: 1000))
         #expect(consume(SIGTERM, at: 1000 + DirectSignals.window))
         #expect(!consume(SIGTERM, at: 1000 + DirectSignals.window), "once")
-        direct.note(SIGTERM, at: 5000)
+        direct.record(SIGTERM, at: 5000)
         #expect(!consume(SIGTERM, at: 5001 + DirectSignals.window), "too late")
     }
 

@@ -3,13 +3,13 @@
 
 import Glibc
 
-enum LimitSurvey {
+enum LimitSupportReport {
     static let subcommand = "--limits"
 
     static func run() -> Never {
-        let places = LimitTargets()
+        let places = LimitTargetResolver()
         var text = ""
-        for controller in Controller.allCases {
+        for controller in CgroupController.allCases {
             text += "\(controller)"
             if case .nowhere(let why, let fix) = places.target(of: controller) { text += "\t\(why)\t\(fix)" }
             text += "\n"

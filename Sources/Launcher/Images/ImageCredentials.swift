@@ -5,7 +5,7 @@ import Glibc
 import SystemIO
 import Workloads
 
-struct ImageRights {
+struct ImageCredentials {
     let user: ImageUser
     /// The bounding set: the capabilities that root may gain.
     let capabilities: UInt64
@@ -17,12 +17,12 @@ struct ImageRights {
     /// Drops capabilities and switches to the image's user. The caller must be a fully privileged root in the user namespace.
     ///
     /// - Parameter streams: the program's standard streams. Pipes are chowned to its user, because some programs reopen /dev/stdout.
-    func take(streams: [Int32]) throws(LaunchFailure) {
+    func apply(streams: [Int32]) throws(LaunchFailure) {
         SecurityModule.enterImageProfile()
         try checked(mesh_bound_capabilities(capabilities), "cannot drop capabilities")
         guard !isAlone else { return }
-        if user.userID != 0 { for stream in streams { give(stream) } }
-        let fix = { (code: Int32) in code == EINVAL ? ImageRights.idFix : "" }
+        if user.userID != 0 { for stream in streams { chownIfPipe(stream) } }
+        let fix = { (code: Int32) in code == EINVAL ? ImageCredentials.idFix : "" }
         if let groups {
             try checked(setgroups(groups.count, groups), "cannot set the groups \(groups)", fix: fix)
         }
@@ -30,7 +30,7 @@ struct ImageRights {
         try checked(setuid(user.userID), "cannot switch to user \(user.userID)", fix: fix)
     }
 
-    private func give(_ stream: Int32) {
+    private func chownIfPipe(_ stream: Int32) {
         var status = stat()
         guard fstat(stream, &status) == 0, status.st_mode & S_IFMT == S_IFIFO else { return }
         fchown(stream, user.userID, user.groupID)

@@ -14,7 +14,7 @@ import Identity
 import Primitives
 import Workloads
 
-struct OrderedPrograms {
+struct RequestedPrograms {
     private struct Client {
         let connection: Int32
         /// The PID of the client's program, or 0 until its request has arrived.
@@ -32,7 +32,7 @@ struct OrderedPrograms {
     /// The contexts of the workload's programs by name, if it has several.
     private var contexts: [String: ExecutionContext]
     /// The programs that run as process 1, by name.
-    private var firstProcesses: [String: ProcessOne] = [:]
+    private var firstProcesses: [String: PID1Program] = [:]
     /// The name of the program whose image is the workload's main image.
     private let leader: String?
     private var clients: [Client] = []
@@ -48,33 +48,33 @@ struct OrderedPrograms {
     /// The descriptors that init polls.
     var connections: [Int32] { clients.map(\.connection) }
 
-    mutating func admit(_ connection: Int32) { clients.append(Client(connection: connection)) }
+    mutating func addClient(_ connection: Int32) { clients.append(Client(connection: connection)) }
 
     /// Handles all pending requests on a client's connection.
-    mutating func take(from connection: Int32) {
+    mutating func readRequests(from connection: Int32) {
         while let index = clients.firstIndex(where: { $0.connection == connection }) {
             switch Packet.receive(from: connection) {
             case .nothing: return
-            case .end: leave(index)
+            case .end: disconnectClient(index)
             case .packet(let packet):
                 defer { for descriptor in packet.descriptors { close(descriptor) } }
                 switch try? ProgramControlMessage(canonical: packet.bytes) {
                 case .begin? where clients[index].process == 0 && packet.descriptors.count == 4:
-                    begin(index, packet.descriptors)
+                    startProgram(index, packet.descriptors)
                 case .signal(let number, let toGroup)?: signal(clients[index], number, toGroup: toGroup)
-                case .follow(let program)? where clients[index].process == 0: follow(index, program)
-                default: leave(index)
+                case .follow(let program)? where clients[index].process == 0: attachToProgram(index, program)
+                default: disconnectClient(index)
                 }
             }
         }
     }
 
     /// Reports the exit of `process` to its clients. Returns false if it isn't a program that was started on request.
-    mutating func ended(_ process: pid_t, _ status: Int32) -> Bool {
+    mutating func handleExit(_ process: pid_t, _ status: Int32) -> Bool {
         guard processes.remove(process) != nil else { return false }
         var status: Int32 = status
         if let (name, first) = firstProcesses.first(where: { $0.value.process == process }) {
-            status = first.status(status)
+            status = first.adjustedWaitStatus(status)
             firstProcesses[name] = nil
             contexts[name]?.namespace?.release()
             contexts[name]?.namespace = nil
@@ -82,14 +82,14 @@ struct OrderedPrograms {
         for index in clients.indices where clients[index].process == process {
             clients[index].hasEnded = true
             // Leave it to the client to close the connection, because closing it with a signal request unread would discard the report.
-            OrderedPrograms.report(.ended(waitStatus: status), to: clients[index].connection)
+            RequestedPrograms.report(.ended(waitStatus: status), to: clients[index].connection)
         }
         return true
     }
 
     // MARK: Handling a request
 
-    private mutating func begin(_ index: Int, _ descriptors: [Int32]) {
+    private mutating func startProgram(_ index: Int, _ descriptors: [Int32]) {
         let connection = clients[index].connection
         do throws(LaunchFailure) {
             guard processes.count < Limits.orderedProgramsMaximum else {
@@ -97,9 +97,9 @@ struct OrderedPrograms {
                     "the workload is at its limit of \(Limits.orderedProgramsMaximum) additional programs",
                     fix: "stop some of them")
             }
-            let order = try OrderedPrograms.order(in: descriptors[0])
+            let order = try RequestedPrograms.readOrder(in: descriptors[0])
             let child: pid_t = try fork(
-                OrderedProcess(
+                RequestedProcess(
                     order: order, context: try context(of: order), streams: Array(descriptors[1...]),
                     connection: connection))
             clients[index].process = child
@@ -108,20 +108,20 @@ struct OrderedPrograms {
             clients[index].stopSignal = order.stopSignal ?? SIGTERM
             processes.insert(child)
         } catch {
-            OrderedPrograms.refuse(error, to: connection)
+            RequestedPrograms.reportStartFailure(error, to: connection)
             clients[index].hasEnded = true
         }
     }
 
     /// Forks the requested process: as PID 1 of a new PID namespace if required, or else in the running program's namespace or init's.
-    private mutating func fork(_ process: OrderedProcess) throws(LaunchFailure) -> pid_t {
+    private mutating func fork(_ process: RequestedProcess) throws(LaunchFailure) -> pid_t {
         if let name = process.order.run, name == process.order.program, let tree = process.context.tree,
             firstProcesses[name] == nil
         {
             let (child, namespace) = try ProgramNamespace.start(in: tree, user: process.context.user) {
                 process.run(isInside: true)
             }
-            firstProcesses[name] = ProcessOne(child)
+            firstProcesses[name] = PID1Program(child)
             contexts[name]?.namespace = namespace
             return child
         }
@@ -144,7 +144,7 @@ struct OrderedPrograms {
             fix: names.isEmpty ? "omit the name: there is only one program" : "use one of: \(names)")
     }
 
-    private static func order(in file: Int32) throws(LaunchFailure) -> ProgramExecRequest {
+    private static func readOrder(in file: Int32) throws(LaunchFailure) -> ProgramExecRequest {
         var status = stat()
         guard fstat(file, &status) == 0, status.st_size <= Limits.programOrderBytesMaximum else {
             throw LaunchFailure("the command is too long", fix: "pass the data in a file")
@@ -163,11 +163,11 @@ struct OrderedPrograms {
     }
 
     /// Attaches a client to the running program named `program`, so that it can stop just that program.
-    private mutating func follow(_ index: Int, _ program: String) {
+    private mutating func attachToProgram(_ index: Int, _ program: String) {
         guard let known = clients.first(where: { $0.run == program && $0.process != 0 && !$0.hasEnded })
         else {
             let failure = LaunchFailure("\(program) is not running", fix: "")
-            OrderedPrograms.refuse(failure, to: clients[index].connection)
+            RequestedPrograms.reportStartFailure(failure, to: clients[index].connection)
             clients[index].hasEnded = true
             return
         }
@@ -184,7 +184,7 @@ struct OrderedPrograms {
         if !toGroup || kill(-client.process, number) < 0 { ProgramSignal.send(number, to: client.process) }
     }
 
-    private mutating func leave(_ index: Int) {
+    private mutating func disconnectClient(_ index: Int) {
         let client = clients.remove(at: index)
         if !client.isFollower, !client.isDetached {
             for number in [SIGHUP, SIGCONT] { signal(client, number, toGroup: true) }
@@ -192,7 +192,7 @@ struct OrderedPrograms {
         close(client.connection)
     }
 
-    static func refuse(_ failure: LaunchFailure, to connection: Int32) {
+    static func reportStartFailure(_ failure: LaunchFailure, to connection: Int32) {
         report(.notStarted(what: failure.what, fix: failure.fix, exitCode: failure.exitCode), to: connection)
     }
 

@@ -4,7 +4,7 @@ import Glibc
 import SystemIO
 import Workloads
 
-struct LateStart {
+struct SlowStartDiagnosis {
     /// The part that the launch is waiting for.
     enum Step: String {
         case sidecar = "mesh-sidecar"
@@ -40,11 +40,11 @@ struct LateStart {
             ProcessStatus(of: process).map { (process, $0.state) }
         }
         let load: String? = HostLoad.overloadNote
-        let observation: String = (states.map(LateStart.describe) + [load].compactMap { $0 }).joined(
+        let observation: String = (states.map(SlowStartDiagnosis.describe) + [load].compactMap { $0 }).joined(
             separator: ", and ")
         let isStopped: Bool = states.contains { "Tt".utf8.contains($0.state) }
         let isRunning: Bool = states.contains { $0.state == UInt8(ascii: "R") }
-        guard waits < LateStart.waitsMaximum, !isStopped, isRunning || load != nil else {
+        guard waits < SlowStartDiagnosis.waitsMaximum, !isStopped, isRunning || load != nil else {
             return .fail("\(step.rawValue) isn't ready \(after)", observation: observation)
         }
         if waits == 1 {

@@ -5,18 +5,18 @@ import Primitives
 import SystemIO
 import Workloads
 
-struct NameFileWriter {
+struct ResolverFileWriter {
     private static let sources: [String] = ["/etc/resolv.conf", "/etc/hosts"]
 
     @Boxed private var plan: LaunchPlan
-    private var stamps: [FileStamp?] = NameFileWriter.currentStamps()
+    private var stamps: [FileStamp?] = ResolverFileWriter.currentStamps()
 
     init(_ plan: LaunchPlan) { self.plan = plan }
 
     /// The directories to watch for changes to the host's resolv.conf and hosts, including those of their symlink targets.
     var directories: Set<String> {
         Set(
-            (NameFileWriter.sources + NameFileWriter.sources.map(MaskPlan.resolved)).map(
+            (ResolverFileWriter.sources + ResolverFileWriter.sources.map(MaskPlan.resolved)).map(
                 Directory.parent(of:)))
     }
 
@@ -26,7 +26,7 @@ struct NameFileWriter {
 
     /// Rewrites the files if the host's have changed. They are written in place, because they are bind-mounted.
     mutating func update() {
-        let current: [FileStamp?] = NameFileWriter.currentStamps()
+        let current: [FileStamp?] = ResolverFileWriter.currentStamps()
         guard current != stamps else { return }
         stamps = current
         for (path, content) in files() {
@@ -41,11 +41,11 @@ struct NameFileWriter {
     }
 
     private func files() -> [(path: String, content: [UInt8])] {
-        let resolver: String = NameFiles.resolver(
+        let resolver: String = ResolverFiles.resolvConf(
             host: FileBytes.read("/etc/resolv.conf") ?? [], range: plan.ownAddress.ranges.own)
-        let hosts: String = NameFiles.hosts(
+        let hosts: String = ResolverFiles.hostsFile(
             plan.configuration.workload, own: plan.ownAddress.v4,
-            host: plan.image?.hostName ?? NameFileWriter.hostName(),
+            host: plan.image?.hostName ?? ResolverFileWriter.hostName(),
             file: plan.image == nil ? FileBytes.read("/etc/hosts") ?? [] : [],
             hasState: plan.configuration.hasState, known: plan.configuration.names,
             callsOwnInstances: plan.configuration.callsOwnInstances)

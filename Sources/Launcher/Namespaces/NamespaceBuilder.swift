@@ -13,7 +13,7 @@ import Glibc
 import Primitives
 import Workloads
 
-struct Builder {
+struct NamespaceBuilder {
     @Boxed private(set) var plan: LaunchPlan
     let signals: InheritedSignals
     /// The socket to the launcher.
@@ -39,7 +39,7 @@ struct Builder {
     }
 
     private func build() throws(LaunchFailure) {
-        let fileEvents: Int32 = RunGate.makeDescriptor(for: plan)
+        let fileEvents: Int32 = RunOpenInterceptor.makeDescriptor(for: plan)
         try checked(
             mesh_enter_namespace(userNamespace, Int32(MESH_NEW_USER)), "cannot enter the user namespace",
             fix: containerAdvice)
@@ -53,7 +53,7 @@ struct Builder {
             "cannot start the workload's init process"
         ) { ProcessLimits.fix($0) + containerAdvice($0) }
         if initProcess == 0 {
-            InitialProcess(
+            InitProcess(
                 plan: plan, signals: signals, channel: initChannel, start: startPipe, fileEvents: fileEvents
             ).run()
         }
@@ -64,7 +64,7 @@ struct Builder {
         var maker = maker
         let network = try NetworkSetup.make(
             plan.configuration.datapath, own: plan.ownAddress, pingGroups: plan.identity.pingGroups,
-            hasPortProxy: plan.configuration.hasPortProxy, host: HostSettings.read(), by: &maker)
+            hasPortProxy: plan.configuration.hasPortProxy, host: HostSysctls.read(), by: &maker)
         let descriptors = [maker.workload, maker.mesh, maker.tap].filter { $0 >= 0 }
         guard Packet.send(BuilderReport.network(network).encoded(), descriptors: descriptors, to: channel)
         else {

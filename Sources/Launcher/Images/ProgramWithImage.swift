@@ -11,7 +11,7 @@ import SystemIO
 import Workloads
 
 /// A program of the workload, with the plan of its own image.
-struct ImagePart {
+struct ProgramWithImage {
     let name: String
     @Boxed private(set) var image: ImagePlan
     let command: [SystemText]
@@ -34,14 +34,16 @@ struct SharedMemory: Equatable {
             sizes[volume.sharing] = max(sizes[volume.sharing] ?? 0, bytes)
         }
         return sizes.sorted { $0.key < $1.key }.map {
-            SharedMemory(path: place($0.key, in: directory), bytes: $0.value)
+            SharedMemory(path: directoryPath($0.key, in: directory), bytes: $0.value)
         }
     }
 
-    static func place(_ name: String, in directory: String) -> String { "\(directory)/memory-\(name)" }
+    static func directoryPath(_ name: String, in directory: String) -> String {
+        "\(directory)/memory-\(name)"
+    }
 }
 
-extension ImagePart {
+extension ProgramWithImage {
     /// Copies the mount namespace `unlocked` from the outer user namespace into the workload's, which locks its mounts. This runs
     /// in a child process, because a process can't return to the outer namespace.
     func lockedCopy(of unlocked: Int32, in user: Int32) throws(LaunchFailure) -> Int32 {
@@ -53,8 +55,8 @@ extension ImagePart {
                 try checked(
                     mesh_enter_namespace(user, Int32(MESH_NEW_USER)), "cannot enter the workload's namespaces"
                 )
-                try MountSetup.enterCopy()
-                Packet.send([0], descriptors: [try ProgramNamespace.own("mnt")], to: childs)
+                try MountSetup.unshareMountNamespace()
+                Packet.send([0], descriptors: [try ProgramNamespace.openCurrent("mnt")], to: childs)
                 _exit(0)
             } catch {
                 Packet.send(Array("\(name): \(error)".utf8), to: childs)

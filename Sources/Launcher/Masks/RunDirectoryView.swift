@@ -9,8 +9,8 @@
 //   entries are hard links. So a program can replace a stale socket, and the host sees the PID files and sockets that the program
 //   creates. Other users can't write to /run, so their view is a tmpfs, in which files are bind-mounted too.
 //
-//   Linux can't hide a name in a shared directory, so a view can't make every operation atomic. `RunGate` makes opens atomic, and
-//   `RunNotices` reports the remaining conflicts.
+//   Linux can't hide a name in a shared directory, so a view can't make every operation atomic. `RunOpenInterceptor` makes opens atomic, and
+//   `RunViewWarnings` reports the remaining conflicts.
 //
 //   `prepare` runs in a mount namespace where the host's files are visible, and `apply` in the workload's.
 
@@ -19,7 +19,7 @@ import Glibc
 import Primitives
 import SystemIO
 
-final class RunView {
+final class RunDirectoryView {
     /// The real path of the host's directory.
     let path: String
     /// A descriptor of the directory that holds the view's entries, through which init modifies them.
@@ -27,12 +27,12 @@ final class RunView {
     /// The root of the view as it is mounted in the workload's tree.
     private(set) var mounted: Int32 = -1
 
-    private(set) var notices = RunNotices()
+    private(set) var notices = RunViewWarnings()
     private var linkCounts = RunLinkCounts()
 
     private let name: String
     private let access: MaskedTree.Access
-    private let gate: RunGate
+    private let gate: RunOpenInterceptor
     private var isGated: Bool = false
     /// A tmpfs that always covers the host's directory, so that it stays hidden while a hard-linked view is replaced.
     private var base: Int32 = -1
@@ -62,7 +62,7 @@ final class RunView {
     private static let displacedMaximum: Int = 1_024
 
     /// The state used during one update: the host's directory and the hidden paths.
-    private struct Update {
+    private struct UpdateContext {
         let host: Int32
         let hidden: Set<String>
         /// The view's mtime after its entries were read.
@@ -70,7 +70,7 @@ final class RunView {
     }
 
     /// Creates a view of the host directory `path`. `name` must be unique among all views on the host.
-    init(_ path: String, name: String, access: MaskedTree.Access, gate: RunGate) {
+    init(_ path: String, name: String, access: MaskedTree.Access, gate: RunOpenInterceptor) {
         self.path = path
         self.name = name
         self.access = access
@@ -78,7 +78,7 @@ final class RunView {
     }
 
     /// The path of the view's backing directory, or nil if the workload's entries aren't propagated to the host.
-    var linkedPath: String? { store?.entriesPath }
+    var backingPath: String? { store?.entriesPath }
 
     /// The time at which `prepare` must run again even if nothing changes, or nil.
     var dueAt: MonotonicTime? { repairAt ?? linkCounts.dueAt ?? journalsDueAt }
@@ -96,59 +96,61 @@ final class RunView {
         if let repairAt, now < repairAt { return }
         // Clear the deadlines first, so that a failure below doesn't leave an expired one that makes init spin.
         let isRepairing: Bool = repairAt.take() != nil
-        linkCounts.begin()
+        linkCounts.beginUpdate()
         journalsDueAt = nil
         let host: Int32 = try checked(open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC), "cannot read \(path)")
         defer { close(host) }
         reopen()
-        if directory < 0, store != nil, !isRepairing { return distrust(at: now) }
+        if directory < 0, store != nil, !isRepairing { return scheduleRepair(at: now) }
         if directory < 0 { try makeDirectory(mode: RunFile(host)?.mode ?? 0o755) }
-        if isRepairing { store?.restoreMarks() }
+        if isRepairing { store?.restoreSentinelFiles() }
         let hosts: [SystemText: UInt64] = try RunDirectory.list(host, called: path)
-        let views: [SystemText: UInt64] = try RunDirectory.list(directory, called: path).mapValues(viewNumber)
-        if let store, !isRepairing, !store.hasMarks || hasLostDirectory(hosts, views, host: host) {
-            return distrust(at: now)
+        let views: [SystemText: UInt64] = try RunDirectory.list(directory, called: path).mapValues(viewInode)
+        if let store, !isRepairing, !store.hasSentinelFiles || hasLostDirectory(hosts, views, host: host) {
+            return scheduleRepair(at: now)
         }
-        let update = Update(host: host, hidden: hidden, viewModified: RunFile(directory)?.modified ?? 0)
-        gate.collect()
-        linkCounts.adopt(hosts.values)
+        let update = UpdateContext(
+            host: host, hidden: hidden, viewModified: RunFile(directory)?.modified ?? 0)
+        gate.readEvents()
+        linkCounts.setHostInodes(hosts.values)
         if store != nil { reportRenames(hosts, views) }
-        for (name, mount) in hostMounts where mesh_mount_of_entry(host, name.terminated) != mount {
+        for (name, mount) in hostMounts where mesh_mount_of_entry(host, name.cString) != mount {
             entries[name]?.host = nil
             hostMounts[name] = nil
         }
         for name in Set(hosts.keys).union(views.keys).union(entries.keys) {
             let current = RunEntry(host: hosts[name], view: views[name])
-            if !showsLinkLock(name, current, update, at: now) { reconcile(name, current, update) }
+            if !handleLinkCountLock(name, current, update, at: now) { reconcile(name, current, update) }
         }
     }
 
     /// Decides whether to allow an open, and links the file into the host's /run if it is new in this view.
     ///
     /// - Returns: false if another process's file has taken the name.
-    func admits(_ descriptor: Int32, named name: SystemText, hiding hidden: Set<String>) -> Bool {
+    func allowsOpen(_ descriptor: Int32, named name: SystemText, hiding hidden: Set<String>) -> Bool {
         if RunDatabaseFile(name)?.isJournal == false,
             RunDatabaseFile(name)?.hasDatabase(in: directory) == true
         {
-            notices.give(.writeAheadLog, about: name, in: path)
+            notices.warnOnce(.writeAheadLog, about: name, in: path)
         }
         guard isGated, let inode = RunFile(descriptor)?.inode, entries[name]?.view != inode else {
             return true
         }
-        if RunFile(name.terminated, in: directory)?.inode == inode,
+        if RunFile(name.cString, in: directory)?.inode == inode,
             case let host = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC), host >= 0
         {
             defer { close(host) }
-            let update = Update(host: host, hidden: hidden, viewModified: RunFile(directory)?.modified ?? 0)
+            let update = UpdateContext(
+                host: host, hidden: hidden, viewModified: RunFile(directory)?.modified ?? 0)
             // Try twice, in case the host's entry changes during the first attempt.
-            for _ in 0..<2 where RunFile(name.terminated, in: directory)?.inode == inode {
+            for _ in 0..<2 where RunFile(name.cString, in: directory)?.inode == inode {
                 reconcile(
-                    name, RunEntry(host: RunFile(name.terminated, in: host)?.inode, view: inode), update)
+                    name, RunEntry(host: RunFile(name.cString, in: host)?.inode, view: inode), update)
             }
         }
         // Check the link count too, because the file system may reuse the inode number of a deleted file.
         guard let lost = displaced[inode], RunFile(descriptor)?.linkCount == 0 else { return true }
-        notices.give(.refusedOpen, about: lost, in: path)
+        notices.warnOnce(.refusedOpen, about: lost, in: path)
         return false
     }
 
@@ -157,19 +159,21 @@ final class RunView {
         let foreign = Set(inodes.filter { gate.writes[$0] == nil })
         for (name, inode) in views
         where foreign.contains(inode) && hosts[name] != inode && entries[name]?.view != inode {
-            notices.give(.rename, about: name, in: path)
+            notices.warnOnce(.rename, about: name, in: path)
         }
     }
 
     /// Reopens the view's backing directory in the current mount namespace, because a hard link can't cross mounts.
     private func reopen() {
-        guard let linkedPath else { return }
+        guard let backingPath else { return }
         if directory >= 0 { close(directory) }
-        directory = open(linkedPath, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
+        directory = open(backingPath, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
     }
 
-    private func distrust(at now: MonotonicTime) {
-        (repairAt, distrustedUntil) = (now + RunView.repairDelay, now + RunView.distrustDuration)
+    private func scheduleRepair(at now: MonotonicTime) {
+        (repairAt, distrustedUntil) = (
+            now + RunDirectoryView.repairDelay, now + RunDirectoryView.distrustDuration
+        )
     }
 
     /// Returns whether a host directory is missing from the view. The workload can't delete mount points, so the host did.
@@ -178,7 +182,7 @@ final class RunView {
     {
         entries.contains { name, last in
             last.view != nil && views[name] == nil && hosts[name] != nil
-                && RunFile(name.terminated, in: host)?.isDirectory == true
+                && RunFile(name.cString, in: host)?.isDirectory == true
         }
     }
 
@@ -191,7 +195,7 @@ final class RunView {
         if access != .readOnly { store = RunViewStore(name, mode: mode) }
         if base < 0 {
             let isWritable: Bool = Glibc.access(path, W_OK) == 0 || access == .readOnly
-            base = try MountSetup.newMemory(mode: isWritable ? mode : 0o555, for: path)
+            base = try MountSetup.createDetachedTmpfs(mode: isWritable ? mode : 0o555, for: path)
             guard store != nil else {
                 directory = base
                 return
@@ -205,17 +209,17 @@ final class RunView {
     }
 
     /// Returns `inode`, with the top bit set if the view is a tmpfs, so that it never equals an inode number of the host.
-    private func viewNumber(_ inode: UInt64) -> UInt64 { store != nil ? inode : inode | 1 << 63 }
+    private func viewInode(_ inode: UInt64) -> UInt64 { store != nil ? inode : inode | 1 << 63 }
 
     // MARK: Synchronizing a single entry
 
-    private func reconcile(_ name: SystemText, _ current: RunEntry, _ update: Update) {
+    private func reconcile(_ name: SystemText, _ current: RunEntry, _ update: UpdateContext) {
         let last: RunEntry = entries[name] ?? RunEntry()
         guard current != last else { return }
         let isHidden: Bool = update.hidden.contains("\(path)/\(name)")
         var action: RunEntry.Action = current.action(since: last)
         let written: FileTime? =
-            action == .withdraw ? RunFile(name.terminated, in: update.host)?.modified : nil
+            action == .withdraw ? RunFile(name.cString, in: update.host)?.modified : nil
         if action == .withdraw || action == .export {
             guard store != nil, !isHidden else { return record(current, of: name) }
             if mustKeepHostEntry(name, current, update) { action = .show }
@@ -225,35 +229,35 @@ final class RunView {
             return
         }
         // Defer this entry if too many mounts are pending. Attaching them triggers another update, which handles the rest.
-        if action == .show, isAttached, pending.count >= RunView.pendingMaximum, !isHidden { return }
+        if action == .show, isAttached, pending.count >= RunDirectoryView.pendingMaximum, !isHidden { return }
         // A nil result means that the entry changed again. Its old record is retained, and that change triggers another update.
         let result: RunEntry? =
             switch action {
             case .none: current
-            case .show: show(name, current, since: last, from: update.host, isHidden: isHidden)
+            case .show: importFromHost(name, current, since: last, from: update.host, isHidden: isHidden)
             // Don't delete a hidden directory: the workload may be using it by now, or it may contain sockets that the workload
             // was granted.
-            case .remove: isHidden ? current : remove(name, current)
-            case .export: export(name, current, to: update.host)
-            case .withdraw: withdraw(name, current, from: update.host, lastWritten: written)
+            case .remove: isHidden ? current : removeFromView(name, current)
+            case .export: exportToHost(name, current, to: update.host)
+            case .withdraw: removeFromHost(name, current, from: update.host, lastWritten: written)
             }
         if let result { record(result, of: name) }
     }
 
     /// Returns whether `name` is an SQLite journal in use. Only one that outlasts the database lock is left from a crash.
     private func isLiveJournal(
-        _ name: SystemText, _ current: RunEntry, _ action: RunEntry.Action, _ update: Update
+        _ name: SystemText, _ current: RunEntry, _ action: RunEntry.Action, _ update: UpdateContext
     ) -> Bool {
         guard let file = RunDatabaseFile(name), file.isJournal else { return false }
         let (side, inode) = action == .show ? (update.host, current.host) : (directory, current.view)
-        return file.isDatabaseLocked(in: update.host) || RunFile(name.terminated, in: side)?.inode != inode
+        return file.isDatabaseLocked(in: update.host) || RunFile(name.cString, in: side)?.inode != inode
     }
 
     /// Delays or bind-mounts a host file that the workload hasn't modified, as `RunLinkCounts` advises.
     ///
     /// - Returns: false if the entry should be reconciled as usual.
-    private func showsLinkLock(
-        _ name: SystemText, _ current: RunEntry, _ update: Update, at now: MonotonicTime
+    private func handleLinkCountLock(
+        _ name: SystemText, _ current: RunEntry, _ update: UpdateContext, at now: MonotonicTime
     ) -> Bool {
         let last: RunEntry = entries[name] ?? RunEntry()
         let wasMounted: Bool = linkCounts.mounted.contains(name)
@@ -263,15 +267,15 @@ final class RunView {
         }
         let isShared: Bool = linkCounts.hasSeveralNames(inode) && gate.writes[inode] == nil
         guard current.host != last.host || isShared != wasMounted, !update.hidden.contains("\(path)/\(name)"),
-            let file = RunFile(name.terminated, in: update.host), file.isRegular, file.inode == inode
+            let file = RunFile(name.cString, in: update.host), file.isRegular, file.inode == inode
         else { return false }
-        switch linkCounts.advice(for: name, file, at: now) {
+        switch linkCounts.strategy(for: name, file, at: now) {
         case .wait: return true
         case .mount where isShared:
-            guard pending.count < RunView.pendingMaximum else { return true }
+            guard pending.count < RunDirectoryView.pendingMaximum else { return true }
             linkCounts.mounted.insert(name)
             mirror(name, mode: file.mode, from: update.host, isHidden: false)
-            record(RunEntry(host: inode, view: RunFile(name.terminated, in: directory)?.inode), of: name)
+            record(RunEntry(host: inode, view: RunFile(name.cString, in: directory)?.inode), of: name)
             return true
         case .link, .mount:
             if linkCounts.mounted.remove(name) != nil { entries[name]?.host = nil }
@@ -284,12 +288,12 @@ final class RunView {
     }
 
     /// Whether the host's file has to stay, although the workload has removed or replaced it.
-    private func mustKeepHostEntry(_ name: SystemText, _ current: RunEntry, _ update: Update) -> Bool {
-        let word: [CChar] = name.terminated
+    private func mustKeepHostEntry(_ name: SystemText, _ current: RunEntry, _ update: UpdateContext) -> Bool {
+        let word: [CChar] = name.cString
         guard current.host != nil, let file = RunFile(word, in: update.host) else { return false }
         if current.view == nil, MonotonicTime.current() < distrustedUntil { return true }
         guard file.inode == current.host, !file.isDirectory else { return false }
-        let removal = RunRemoval(
+        let removal = RunDeletionTimes(
             modified: file.modified, changed: file.changed, viewModified: update.viewModified,
             ownWrite: gate.writes[file.inode], knowsOwnWrites: isGated)
         if removal.isFollowedByWrite { return true }
@@ -297,7 +301,7 @@ final class RunView {
         guard current.view == nil || RunFile(word, in: directory).map(isBeingOpened) == true,
             file.lockHolder(word, in: update.host) == .other
         else { return false }
-        if current.view == nil { notices.give(.keptLock, about: name, in: path) }
+        if current.view == nil { notices.warnOnce(.keptLock, about: name, in: path) }
         return true
     }
 
@@ -307,21 +311,21 @@ final class RunView {
             && gate.writes[file.inode] != file.modified
     }
 
-    private func export(_ name: SystemText, _ current: RunEntry, to host: Int32) -> RunEntry? {
-        let word: [CChar] = name.terminated
+    private func exportToHost(_ name: SystemText, _ current: RunEntry, to host: Int32) -> RunEntry? {
+        let word: [CChar] = name.cString
         guard let file = RunFile(word, in: directory), file.inode == current.view, let store else {
             return nil
         }
         guard !file.isDirectory else {
-            notices.give(.privateDirectory, about: name, in: path)
+            notices.warnOnce(.privateDirectory, about: name, in: path)
             return current
         }
         if file.linkCount > 1,
             entries.contains(where: {
-                $1.view == file.inode && RunFile($0.terminated, in: directory)?.inode == file.inode
+                $1.view == file.inode && RunFile($0.cString, in: directory)?.inode == file.inode
             })
         {
-            notices.give(.secondName, about: name, in: path)
+            notices.warnOnce(.secondName, about: name, in: path)
         }
         switch store.staging.link(word, from: directory, to: host, expecting: current.host) {
         case .taken: return nil
@@ -335,10 +339,12 @@ final class RunView {
         }
     }
 
-    private func withdraw(_ name: SystemText, _ current: RunEntry, from host: Int32, lastWritten: FileTime?)
+    private func removeFromHost(
+        _ name: SystemText, _ current: RunEntry, from host: Int32, lastWritten: FileTime?
+    )
         -> RunEntry?
     {
-        let word: [CChar] = name.terminated
+        let word: [CChar] = name.cString
         guard RunFile(word, in: directory) == nil, errno == ENOENT, let store else { return nil }
         guard let file = RunFile(word, in: host), file.inode == current.host, !file.isDirectory else {
             return RunFile(word, in: host) == nil ? RunEntry() : nil
@@ -354,19 +360,19 @@ final class RunView {
                 return !isInUse
             }
         guard isInUse else { return isRemoved ? RunEntry() : nil }
-        notices.give(.keptOpen, about: name, in: path)
-        return show(name, current, since: current, from: host, isHidden: false)
+        notices.warnOnce(.keptOpen, about: name, in: path)
+        return importFromHost(name, current, since: current, from: host, isHidden: false)
     }
 
     private func hasOtherWrite(at place: [CChar], since lastWritten: FileTime?) -> Bool {
         guard let file = RunFile(place, in: AT_FDCWD), file.modified != lastWritten, !file.isOpenInWorkload
         else { return false }
-        gate.collect()
+        gate.readEvents()
         return gate.writes[file.inode] != RunFile(place, in: AT_FDCWD)?.modified
     }
 
-    private func remove(_ name: SystemText, _ current: RunEntry) -> RunEntry? {
-        let word: [CChar] = name.terminated
+    private func removeFromView(_ name: SystemText, _ current: RunEntry) -> RunEntry? {
+        let word: [CChar] = name.cString
         hostMounts[name] = nil
         guard let store, RunFile(word, in: directory)?.isDirectory == false else {
             let isRemoved: Bool =
@@ -382,16 +388,16 @@ final class RunView {
 
     private func reportLock(on file: RunFile, at place: [CChar], named name: SystemText) {
         if file.lockHolder(place, in: AT_FDCWD) == .workload {
-            notices.give(.removedLock, about: name, in: path)
+            notices.warnOnce(.removedLock, about: name, in: path)
         }
     }
 
-    private func show(
+    private func importFromHost(
         _ name: SystemText, _ current: RunEntry, since last: RunEntry, from host: Int32, isHidden: Bool
     )
         -> RunEntry?
     {
-        let word: [CChar] = name.terminated
+        let word: [CChar] = name.cString
         let file: RunFile? = RunFile(word, in: host)
         guard file != nil || errno != ENOENT else { return nil }
         let own: RunFile? = current.view == last.view ? nil : RunFile(word, in: directory)
@@ -404,7 +410,9 @@ final class RunView {
             case .taken: return nil
             case .impossible: if RunFile(word, in: host)?.inode != file.inode { return nil }
             case .linked:
-                if let own, own.inode == current.view { lose(own, named: name, isNewName: last.view == nil) }
+                if let own, own.inode == current.view {
+                    handleDisplacedFile(own, named: name, isNewName: last.view == nil)
+                }
                 hostMounts[name] = nil
                 // The host may have replaced the entry just before the link.
                 let isSame: Bool = RunFile(word, in: host)?.inode == file.inode
@@ -414,23 +422,23 @@ final class RunView {
         }
         // Assume that an entry that can't be examined, such as another user's FUSE mount, is a directory.
         mirror(name, mode: file?.mode ?? S_IFDIR | 0o700, from: host, isHidden: isHidden)
-        return RunEntry(host: current.host, view: RunFile(word, in: directory).map { viewNumber($0.inode) })
+        return RunEntry(host: current.host, view: RunFile(word, in: directory).map { viewInode($0.inode) })
     }
 
     /// Records or reports that a file created by the workload was replaced by the host's file of the same name.
-    private func lose(_ file: RunFile, named name: SystemText, isNewName: Bool) {
+    private func handleDisplacedFile(_ file: RunFile, named name: SystemText, isNewName: Bool) {
         if isBeingOpened(file) {
-            if displaced.count >= RunView.displacedMaximum { displaced = [:] }
+            if displaced.count >= RunDirectoryView.displacedMaximum { displaced = [:] }
             displaced[file.inode] = name
         } else if isNewName {
             // Report only new names: when two processes replace an existing entry, either one may win even without a view.
-            notices.give(.conflict, about: name, in: path)
+            notices.warnOnce(.conflict, about: name, in: path)
         }
     }
 
     /// Adds an entry that can't be hard-linked to the view, as a copied symlink, a bind mount or a placeholder.
     private func mirror(_ name: SystemText, mode: mode_t, from host: Int32, isHidden: Bool) {
-        let word: [CChar] = name.terminated
+        let word: [CChar] = name.cString
         let kind: mode_t = mode & S_IFMT
         if kind == S_IFLNK { return RunDirectory.copyLink(word, from: host, to: directory) }
         // Keep the existing placeholder of a hidden entry, along with any socket that is mounted there.
@@ -474,7 +482,7 @@ final class RunView {
             try MountSetup.attach(view, on: base, called: path, isReadOnly: false)
         }
         for (name, tree) in trees {
-            let place: Int32 = mesh_open_beneath(mounted, name.terminated)
+            let place: Int32 = mesh_open_beneath(mounted, name.cString)
             guard place >= 0 else { continue }
             // Errors are ignored, because the host may have deleted the entry in the meantime.
             try? MountSetup.attach(tree, on: place, called: path, isReadOnly: access == .readOnly)

@@ -8,7 +8,7 @@
 import Glibc
 import SystemIO
 
-struct ScopeRequest {
+struct SystemdScopeRequest {
     let name: String
     let process: pid_t
 
@@ -22,13 +22,13 @@ struct ScopeRequest {
         // The kernel identifies the caller; D-Bus wants the user id's decimal digits encoded in hexadecimal.
         let user = "\(geteuid())".utf8.map { "3\($0 - UInt8(ascii: "0"))" }.joined()
         StandardStreams.write(Array("\0AUTH EXTERNAL \(user)\r\n".utf8), to: socket)
-        let reader = BusReader(socket: socket)
-        guard reader.line()?.hasPrefix("OK ") == true else {
+        let reader = DBusReader(socket: socket)
+        guard reader.readLine()?.hasPrefix("OK ") == true else {
             throw LaunchFailure("systemd at \(path) rejected authentication", fix: "")
         }
         let before = FileBytes.read("/proc/\(process)/cgroup")
         StandardStreams.write(Array("BEGIN\r\n".utf8) + message(), to: socket)
-        try reader.answer()
+        try reader.awaitReply()
         // Wait for the cgroup to change, because systemd replies before it moves the process.
         for _ in 0..<2_000 where FileBytes.read("/proc/\(process)/cgroup") == before { usleep(1_000) }
         guard FileBytes.read("/proc/\(process)/cgroup") != before else {
@@ -38,52 +38,52 @@ struct ScopeRequest {
     }
 
     func message() -> [UInt8] {
-        var body = BusWriter()
+        var body = DBusWriter()
         body.text(name)
         body.text("fail")
         body.array(alignment: 8) { properties in
-            func add(_ name: String, _ type: String, _ write: (inout BusWriter) -> Void) {
+            func add(_ name: String, _ type: String, _ write: (inout DBusWriter) -> Void) {
                 properties.align(8)
                 properties.text(name)
                 properties.signature(type)
                 write(&properties)
             }
             add("Description", "s") { $0.text("mesh: a workload with limits") }
-            add("PIDs", "au") { value in value.array(alignment: 4) { $0.number(UInt32(process)) } }
-            add("Delegate", "b") { $0.number(1) }
+            add("PIDs", "au") { value in value.array(alignment: 4) { $0.uint32(UInt32(process)) } }
+            add("Delegate", "b") { $0.uint32(1) }
             add("CollectMode", "s") { $0.text("inactive-or-failed") }
             // Order the scope so that at shutdown the runner stops the workload before systemd does.
             add("Before", "as") { value in value.array(alignment: 4) { $0.text("mesh-runner.service") } }
         }
         // The list of auxiliary units is empty.
         body.array(alignment: 8) { _ in }
-        return BusWriter.call(
+        return DBusWriter.call(
             "StartTransientUnit", of: "org.freedesktop.systemd1.Manager", at: "/org/freedesktop/systemd1",
             "ssa(sv)a(sa(sv))", body.bytes)
     }
 }
 
 /// Serializes values in the little-endian D-Bus wire format.
-struct BusWriter {
+struct DBusWriter {
     private(set) var bytes: [UInt8] = []
 
     mutating func align(_ size: Int) { while bytes.count % size != 0 { bytes.append(0) } }
 
-    mutating func number(_ value: UInt32) {
+    mutating func uint32(_ value: UInt32) {
         align(4)
         withUnsafeBytes(of: value.littleEndian) { bytes += $0 }
     }
 
     mutating func text(_ text: String) {
-        number(UInt32(text.utf8.count))
+        uint32(UInt32(text.utf8.count))
         bytes += Array(text.utf8) + [0]
     }
 
     mutating func signature(_ text: String) { bytes += [UInt8(text.utf8.count)] + Array(text.utf8) + [0] }
 
     /// Writes an array. `alignment` is that of its elements; the padding before the first element isn't included in the length.
-    mutating func array(alignment: Int, _ elements: (inout BusWriter) -> Void) {
-        number(0)
+    mutating func array(alignment: Int, _ elements: (inout DBusWriter) -> Void) {
+        uint32(0)
         let place = bytes.count - 4
         align(alignment)
         let start = bytes.count
@@ -95,12 +95,12 @@ struct BusWriter {
     static func call(
         _ member: String, of interface: String, at path: String, _ types: String, _ body: [UInt8]
     ) -> [UInt8] {
-        var message = BusWriter()
+        var message = DBusWriter()
         // The header: little-endian, method call, no flags, protocol version 1.
         message.bytes = [UInt8(ascii: "l"), 1, 0, 1]
-        message.number(UInt32(body.count))
+        message.uint32(UInt32(body.count))
         // The message's serial number.
-        message.number(1)
+        message.uint32(1)
         message.array(alignment: 8) { fields in
             for (code, type, value) in [(1, "o", path), (2, "s", interface), (3, "s", member)]
                 as [(UInt8, String, String)]
@@ -121,12 +121,12 @@ struct BusWriter {
 }
 
 /// Reads D-Bus replies: the authentication line, then binary messages.
-struct BusReader {
+struct DBusReader {
     let socket: Int32
 
-    func line() -> String? {
+    func readLine() -> String? {
         var line: [UInt8] = []
-        while line.count < 1024, let byte = take(1)?.first {
+        while line.count < 1024, let byte = readBytes(1)?.first {
             if byte == UInt8(ascii: "\n") { return String(decoding: line, as: UTF8.self) }
             line.append(byte)
         }
@@ -135,15 +135,17 @@ struct BusReader {
 
     /// Waits for the method's reply, skipping signals, and throws if it is an error. Only one call is sent, so the first reply
     /// belongs to it.
-    func answer() throws(LaunchFailure) {
-        while let head = take(16) {
+    func awaitReply() throws(LaunchFailure) {
+        while let head = readBytes(16) {
             let isLittle = head[0] == UInt8(ascii: "l")
             func number(_ bytes: ArraySlice<UInt8>) -> Int {
                 (isLittle ? Array(bytes.reversed()) : Array(bytes)).reduce(0) { $0 << 8 | Int($1) }
             }
             let fields = (number(head[12..<16]) + 7) & ~7
             let length = number(head[4..<8])
-            guard fields + length <= 1 << 20, take(fields) != nil, let body = take(length) else { break }
+            guard fields + length <= 1 << 20, readBytes(fields) != nil, let body = readBytes(length) else {
+                break
+            }
             if head[1] == 2 { return }
             guard head[1] == 3 else { continue }
             let text = body.dropFirst(4).prefix { $0 != 0 }
@@ -153,7 +155,7 @@ struct BusReader {
         throw LaunchFailure("systemd did not respond", fix: "")
     }
 
-    private func take(_ count: Int) -> [UInt8]? {
+    private func readBytes(_ count: Int) -> [UInt8]? {
         var bytes = [UInt8](repeating: 0, count: count)
         var filled = 0
         while filled < count {

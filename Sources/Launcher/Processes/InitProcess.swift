@@ -6,7 +6,7 @@
 //   launcher's commands (`InitLoop`). It receives SIGKILL when the launcher dies, and its exit kills every process in the
 //   namespace.
 //
-//   Init also tracks changes to the host's files (`HostFollower`), from a mount namespace without masks.
+//   Init also tracks changes to the host's files (`HostChangeMonitor`), from a mount namespace without masks.
 //
 //   Init stays in the outer user namespace, A, where B's root has no privileges, and becomes non-dumpable before the workload
 //   starts. As PID 1 it is immune to stop signals.
@@ -17,14 +17,14 @@ import Primitives
 import SystemIO
 import Workloads
 
-struct InitialProcess {
+struct InitProcess {
     @Boxed private(set) var plan: LaunchPlan
     let signals: InheritedSignals
     /// The socket to the launcher, for sending reports and receiving commands.
     let channel: Int32
     /// A pipe that yields a byte when the workload may start, or EOF if the launch is aborted.
     let start: Int32
-    /// The descriptor on which `RunGate` receives file events for /run, or -1.
+    /// The descriptor on which `RunOpenInterceptor` receives file events for /run, or -1.
     let fileEvents: Int32
 
     func run() -> Never {
@@ -36,13 +36,13 @@ struct InitialProcess {
         let workload: pid_t
         let contexts: [String: ExecutionContext]
         let context: ExecutionContext
-        var agents = AgentNotices()
-        let follower: HostFollower?
+        var agents = AgentPlaceholders()
+        let follower: HostChangeMonitor?
         do throws(LaunchFailure) {
-            let mounts = try WorkloadMounts(plan, gate: RunGate(fileEvents))
-            if plan.image == nil { agents = AgentNotices(plan.masks.agents) }
+            let mounts = try WorkloadMounts(plan, gate: RunOpenInterceptor(fileEvents))
+            if plan.image == nil { agents = AgentPlaceholders(plan.masks.agents) }
             (workload, context, contexts) = try startWorkload(parts: mounts.parts)
-            follower = try mounts.follow()
+            follower = try mounts.makeHostMonitor()
         } catch {
             Packet.send(InitReport.failed(error.description).encoded(), to: channel)
             _exit(ExitCode.ownFailure)
@@ -71,20 +71,20 @@ struct InitialProcess {
                 .run()
         }
         close(mapped[0])
-        try plan.identity.writeInner(child)
+        try plan.identity.writeInnerMaps(child)
         let context = try ExecutionContext(plan, workload: child, namespace: namespace)
         var contexts: [String: ExecutionContext] = [:]
         for program in plan.configuration.programs {
             contexts[program.name] = context
-            if program.hasImage { contexts[program.name]?.tree = try tree() }
+            if program.hasImage { contexts[program.name]?.tree = try mountTreeForPID1() }
         }
         for (part, unlocked) in zip(plan.parts, parts) {
             var own = ExecutionContext(
                 part, mounts: try part.lockedCopy(of: unlocked, in: context.user), beside: context)
-            if plan.isProcessOne { own.tree = ProgramNamespace.Tree(part.image, mounts: unlocked) }
+            if plan.isProcessOne { own.tree = ProgramNamespace.MountTree(part.image, mounts: unlocked) }
             contexts[part.name] = own
         }
-        InitName.take()
+        InitName.setProcessTitle()
         // This stops other processes from reading init's memory, and makes root own its files in /proc.
         mesh_set_dumpable(0)
         _ = write(mapped[1], [1], 1)
@@ -94,7 +94,7 @@ struct InitialProcess {
 
     /// Forks the workload's first process into the inner user namespace. With several programs it is a placeholder, and never PID 1.
     private func fork(_ body: () -> Never) throws(LaunchFailure) -> (pid_t, ProgramNamespace?) {
-        if plan.configuration.programs.isEmpty, let tree = try tree() {
+        if plan.configuration.programs.isEmpty, let tree = try mountTreeForPID1() {
             let (child, namespace) = try ProgramNamespace.start(in: tree, user: nil, body)
             return (child, namespace)
         }
@@ -108,8 +108,8 @@ struct InitialProcess {
     }
 
     /// Returns init's current mount tree if the program of the workload's image is to run as PID 1; otherwise nil.
-    private func tree() throws(LaunchFailure) -> ProgramNamespace.Tree? {
+    private func mountTreeForPID1() throws(LaunchFailure) -> ProgramNamespace.MountTree? {
         guard plan.isProcessOne, let image = plan.image else { return nil }
-        return ProgramNamespace.Tree(image, mounts: try ProgramNamespace.own("mnt"))
+        return ProgramNamespace.MountTree(image, mounts: try ProgramNamespace.openCurrent("mnt"))
     }
 }

@@ -11,7 +11,7 @@ import Primitives
 import SystemIO
 import Workloads
 
-final class LimitedGroup {
+final class WorkloadCgroups {
     let limits: ResourceLimits
     /// The `cgroup.procs` files of the cgroups, open for writing.
     private(set) var entries: [Int32] = []
@@ -22,21 +22,21 @@ final class LimitedGroup {
 
     /// Creates the cgroups, or returns nil if no limit is configured. A limit that can't be set is reported, but the workload
     /// still runs.
-    static func make(_ configuration: WorkloadConfiguration) -> LimitedGroup? {
+    static func make(_ configuration: WorkloadConfiguration) -> WorkloadCgroups? {
         guard configuration.limits.isSet else { return nil }
-        let group = LimitedGroup(configuration.limits)
+        let group = WorkloadCgroups(configuration.limits)
         let name = "mesh-\(getpid())-\(MonotonicTime.current().nanoseconds % 1_000_000_007)"
-        let controllers = Controller.allCases.filter { configuration.limits[$0] > 0 }
-        var targets = LimitTargets()
-        if let socket = controllers.compactMap({ targets.target(of: $0).manager }).first {
+        let controllers = CgroupController.allCases.filter { configuration.limits[$0] > 0 }
+        var targets = LimitTargetResolver()
+        if let socket = controllers.compactMap({ targets.target(of: $0).systemdSocket }).first {
             do throws(LaunchFailure) {
-                try ScopeRequest(name: name + ".scope", process: getpid()).send(to: socket)
-                targets = LimitTargets(isGiven: true)
+                try SystemdScopeRequest(name: name + ".scope", process: getpid()).send(to: socket)
+                targets = LimitTargetResolver(isGiven: true)
             } catch { StandardStreams.printError("resource limits not applied: \(error)") }
         }
         // Determine all targets first, because once a cgroup has been split it is no longer this process's own cgroup.
         for (controller, target) in controllers.map({ ($0, targets.target(of: $0)) }) {
-            do throws(LaunchFailure) { try group.limit(controller, at: target, name) } catch {
+            do throws(LaunchFailure) { try group.applyLimit(controller, at: target, name) } catch {
                 StandardStreams.printError("\(controller) limit not applied: \(error)")
             }
         }
@@ -47,8 +47,8 @@ final class LimitedGroup {
 
     // MARK: Creating cgroups
 
-    private func limit(
-        _ controller: Controller, at target: LimitTarget, _ name: String
+    private func applyLimit(
+        _ controller: CgroupController, at target: LimitTarget, _ name: String
     ) throws(LaunchFailure) {
         var directory = ""
         switch target {
@@ -57,16 +57,16 @@ final class LimitedGroup {
             directory = own + "/workload"
             // Move mesh's own processes to a child cgroup, because controllers can be enabled only in a cgroup without processes.
             let aside = own + "/mesh"
-            if mkdir(aside, 0o755) == 0 { try LimitedGroup.set(aside + "/cgroup.procs", to: "0") }
-            try LimitedGroup.set(own + "/cgroup.subtree_control", to: "+" + controller.rawValue)
+            if mkdir(aside, 0o755) == 0 { try WorkloadCgroups.set(aside + "/cgroup.procs", to: "0") }
+            try WorkloadCgroups.set(own + "/cgroup.subtree_control", to: "+" + controller.rawValue)
         case .top(let top):
             directory = top + "/" + name
-            try LimitedGroup.set(top + "/cgroup.subtree_control", to: "+" + controller.rawValue)
+            try WorkloadCgroups.set(top + "/cgroup.subtree_control", to: "+" + controller.rawValue)
         case .scope: throw LaunchFailure("systemd did not provide a cgroup", fix: "")
         case .nowhere(let why, let fix): throw LaunchFailure(why, fix: fix)
         }
         if !directories.contains(directory) {
-            LimitedGroup.sweep(beside: directory)
+            WorkloadCgroups.removeStaleGroups(beside: directory)
             try checked(mkdir(directory, 0o755), "cannot create the control group \(directory)")
             directories.append(directory)
             entries.append(
@@ -75,42 +75,42 @@ final class LimitedGroup {
                     "cannot open the control group \(directory)"))
         }
         if case .below = target {
-            try setOlder(controller, in: directory)
+            try setV1Limit(controller, in: directory)
         } else {
-            try setUnified(controller, in: directory)
+            try setV2Limit(controller, in: directory)
         }
     }
 
-    private func setUnified(_ controller: Controller, in directory: String) throws(LaunchFailure) {
+    private func setV2Limit(_ controller: CgroupController, in directory: String) throws(LaunchFailure) {
         switch controller {
         case .memory:
-            try LimitedGroup.set(directory + "/memory.max", to: "\(limits.memory)")
+            try WorkloadCgroups.set(directory + "/memory.max", to: "\(limits.memory)")
             // Allow as much swap as memory, as Docker does. Errors are ignored, because the kernel may not support swap limits.
             _ = FileBytes.writeKernelSetting(directory + "/memory.swap.max", to: "\(limits.memory)")
             counter = directory + "/memory.events"
         case .processors:
-            try LimitedGroup.set(directory + "/cpu.max", to: "\(limits.processors * 100) 100000")
-        case .processes: try setProcesses(in: directory)
+            try WorkloadCgroups.set(directory + "/cpu.max", to: "\(limits.processors * 100) 100000")
+        case .processes: try setProcessLimit(in: directory)
         }
     }
 
-    private func setOlder(_ controller: Controller, in directory: String) throws(LaunchFailure) {
+    private func setV1Limit(_ controller: CgroupController, in directory: String) throws(LaunchFailure) {
         switch controller {
         case .memory:
-            try LimitedGroup.set(directory + "/memory.limit_in_bytes", to: "\(limits.memory)")
+            try WorkloadCgroups.set(directory + "/memory.limit_in_bytes", to: "\(limits.memory)")
             _ = FileBytes.writeKernelSetting(
                 directory + "/memory.memsw.limit_in_bytes", to: "\(limits.memory * 2)")
             counter = directory + "/memory.oom_control"
         case .processors:
-            try LimitedGroup.set(directory + "/cpu.cfs_period_us", to: "100000")
-            try LimitedGroup.set(directory + "/cpu.cfs_quota_us", to: "\(limits.processors * 100)")
-        case .processes: try setProcesses(in: directory)
+            try WorkloadCgroups.set(directory + "/cpu.cfs_period_us", to: "100000")
+            try WorkloadCgroups.set(directory + "/cpu.cfs_quota_us", to: "\(limits.processors * 100)")
+        case .processes: try setProcessLimit(in: directory)
         }
     }
 
     /// Sets the process limit. The limit is raised by one, because the workload's first process belongs to mesh.
-    private func setProcesses(in directory: String) throws(LaunchFailure) {
-        try LimitedGroup.set(directory + "/pids.max", to: "\(limits.processes + 1)")
+    private func setProcessLimit(in directory: String) throws(LaunchFailure) {
+        try WorkloadCgroups.set(directory + "/pids.max", to: "\(limits.processes + 1)")
     }
 
     private static func set(_ file: String, to value: String) throws(LaunchFailure) {
@@ -121,7 +121,7 @@ final class LimitedGroup {
 
     /// Removes cgroups left by killed launchers. Cgroups under a minute old are skipped, and the kernel won't remove one that has
     /// processes.
-    private static func sweep(beside directory: String) {
+    private static func removeStaleGroups(beside directory: String) {
         let parent = directory[..<(directory.lastIndex(of: "/") ?? directory.endIndex)]
         for name in FileBytes.names(in: String(parent)) where name.hasPrefix("mesh-") {
             var status = stat()
@@ -155,7 +155,7 @@ final class LimitedGroup {
 }
 
 extension ResourceLimits {
-    fileprivate subscript(controller: Controller) -> UInt64 {
+    fileprivate subscript(controller: CgroupController) -> UInt64 {
         switch controller {
         case .memory: memory
         case .processors: processors

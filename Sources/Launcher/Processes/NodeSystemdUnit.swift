@@ -4,15 +4,15 @@
 import Glibc
 import Workloads
 
-enum NodeStartUnit {
+enum NodeSystemdUnit {
     private static let name = "mesh-node.service"
 
     /// Whether the unit can serve this launch. The unit runs without mesh's environment variables, so it can't serve custom
     /// directories or a test. Variables that only repeat the default directories, as the runner's do, are fine.
-    private static var isResponsible: Bool {
+    private static var canServeThisLaunch: Bool {
         let account: Account = .current()
         let unset = (MeshPaths.ownVariables + MeshPaths.sessionVariables).map { ($0, "") }
-        return ["MESH_LEAF_SECONDS", OwnEnvironment.moreName].allSatisfy {
+        return ["MESH_LEAF_SECONDS", MeshProcessEnvironment.moreName].allSatisfy {
             Directories.environment($0) == nil
         }
             && Directories.paths(for: account)
@@ -23,7 +23,7 @@ enum NodeStartUnit {
     static var isAvailable: Bool {
         let isRoot: Bool = geteuid() == 0
         let session: String = Directories.environment("XDG_RUNTIME_DIR") ?? ""
-        return isResponsible
+        return canServeThisLaunch
             && Directories.exists(isRoot ? "/run/systemd/private" : session + "/systemd/private")
             && directories(isRoot ? "system" : "user").contains { Directories.exists("\($0)/\(name)") }
     }
@@ -31,7 +31,8 @@ enum NodeStartUnit {
     /// Asks systemd to start the node. Returns false if that failed, in which case the caller must start it directly.
     static func start() -> Bool {
         let isRoot = geteuid() == 0
-        guard isAvailable, case .found(let systemctl) = Programs.search(SystemText("systemctl")) else {
+        guard isAvailable, case .found(let systemctl) = ExecutableLocator.search(SystemText("systemctl"))
+        else {
             return false
         }
         var output: [UInt8] = []

@@ -4,7 +4,7 @@ import Glibc
 import SystemIO
 import Workloads
 
-struct OrderSocket {
+struct ExecRequestSocket {
     let listener: Int32
 
     /// Listens in `directory`, the instance directory, which is hidden from the workload.

@@ -5,14 +5,14 @@ import SystemIO
 import Workloads
 
 /// The workload's own virtual IPs, which depend on its trust domain.
-package struct OwnAddress: Equatable, Sendable {
+package struct WorkloadAddresses: Equatable, Sendable {
     package var v4: UInt32
     /// The IPv6 address, or nil if the trust domain doesn't exist yet.
     package var v6: IPAddress?
     package var ranges = LaunchRanges()
 
     /// The placeholder for a dry run before there is a domain.
-    package static let unknown = OwnAddress(v4: 0, v6: nil)
+    package static let unknown = WorkloadAddresses(v4: 0, v6: nil)
 
     package init(v4: UInt32, v6: IPAddress?) {
         self.v4 = v4
@@ -26,8 +26,8 @@ package struct OwnAddress: Equatable, Sendable {
     }
 
     /// Returns the workload's equivalent addresses in `ranges`.
-    package func moved(to ranges: LaunchRanges) -> OwnAddress {
-        var moved = OwnAddress(v4: v4 == 0 ? 0 : ranges.own.counterpart(of: v4), v6: v6)
+    package func moved(to ranges: LaunchRanges) -> WorkloadAddresses {
+        var moved = WorkloadAddresses(v4: v4 == 0 ? 0 : ranges.own.counterpart(of: v4), v6: v6)
         moved.ranges = ranges
         return moved
     }
@@ -40,9 +40,9 @@ package struct OwnAddress: Equatable, Sendable {
     /// Returns the workload's addresses, based on the trust bundle. If there is no bundle yet, waits for the node to create it.
     ///
     /// - Parameter waits: false for a dry run, which starts no node and gets `unknown` if the bundle is missing.
-    static func of(
+    static func resolve(
         _ workload: WorkloadName, in paths: MeshPaths, waits: Bool
-    ) throws(LaunchFailure) -> OwnAddress {
+    ) throws(LaunchFailure) -> WorkloadAddresses {
         let file = paths.trustBundleFile
         // Measure elapsed time instead of counting attempts, because an attempt may block on systemd for much longer than the sleep.
         let start: UInt64 = MonotonicTime.current().nanoseconds
@@ -52,7 +52,8 @@ package struct OwnAddress: Equatable, Sendable {
             if let bytes = FileBytes.read(file) {
                 do throws(CertificateError) {
                     let bundle = try TrustBundle(canonical: bytes)
-                    return OwnAddress(workload, instance: InstanceAddressInfo.ordered?.tag, domain: bundle.id)
+                    return WorkloadAddresses(
+                        workload, instance: InstanceAddressInfo.fromEnvironment?.tag, domain: bundle.id)
                 } catch {
                     throw LaunchFailure(
                         "invalid trust bundle \(file): \(error)", fix: "restore it from a backup")
@@ -65,7 +66,7 @@ package struct OwnAddress: Equatable, Sendable {
             }
             guard waits else { return .unknown }
             usleep(2_000)
-            try NodeStart.again(attempt, paths)
+            try NodeStart.retryStartIfDue(attempt, paths)
             elapsed = Int((MonotonicTime.current().nanoseconds - start) / 1_000_000)
             guard elapsed >= timeout else { continue }
             guard !hasIssuerStarted(paths) || Directories.exists(file) else {
@@ -73,7 +74,7 @@ package struct OwnAddress: Equatable, Sendable {
                     "the node is running, but the trust bundle \(file) is missing",
                     fix: "read \(paths.state)/node.log")
             }
-            if mayWait(after: elapsed, paths) { timeout = elapsed + firstUseMillisecondsMaximum }
+            if shouldKeepWaiting(after: elapsed, paths) { timeout = elapsed + firstUseMillisecondsMaximum }
         } while elapsed < timeout
         throw LaunchFailure(
             "timed out after \(elapsed / 1_000) s waiting for the node to create a trust domain",
@@ -89,15 +90,15 @@ package struct OwnAddress: Equatable, Sendable {
         return Poll.wait(for: .input(socket), milliseconds: 1_000) == .ready
     }
 
-    private static func mayWait(after milliseconds: Int, _ paths: MeshPaths) -> Bool {
+    private static func shouldKeepWaiting(after milliseconds: Int, _ paths: MeshPaths) -> Bool {
         milliseconds < runningNodeMillisecondsMaximum
-            && (NodeStart.answering(paths.topicsSocket) != nil || HostLoad.overloadNote != nil)
+            && (NodeStart.listenerPID(paths.topicsSocket) != nil || HostLoad.overloadNote != nil)
     }
 }
 
 extension InstanceAddressInfo {
     /// The statement that the runner passed in the environment, or nil unless it gives this instance its own address.
-    static var ordered: InstanceAddressInfo? {
+    static var fromEnvironment: InstanceAddressInfo? {
         Directories.environment(variableName).flatMap { InstanceAddressInfo(parsing: $0.utf8) }
     }
 }

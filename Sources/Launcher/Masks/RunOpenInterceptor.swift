@@ -2,7 +2,7 @@
 //
 // Theory of operation
 //
-//   A program creates files in its private view (`RunView`), so two programs can create different files with the same name. The
+//   A program creates files in its private view (`RunDirectoryView`), so two programs can create different files with the same name. The
 //   kernel asks init for permission before completing an open there, and init then links the file into the host's /run. The link
 //   is atomic, so exactly one file gets the name. Opening any other file fails before its program can lock or write it.
 //
@@ -13,8 +13,8 @@
 import CLinuxShims
 import Glibc
 
-final class RunGate {
-    /// The descriptor for the kernel's file events, or -1 if they are unavailable. Call `collect` when it is readable.
+final class RunOpenInterceptor {
+    /// The descriptor for the kernel's file events, or -1 if they are unavailable. Call `readEvents` when it is readable.
     let descriptor: Int32
     /// The time of the workload's last write to each file, by inode number.
     var writes: [UInt64: FileTime] = [:]
@@ -34,7 +34,7 @@ final class RunGate {
         let seesRun: Bool = images.contains { image in
             image?.volumes.contains { volume in
                 guard case .host(let source) = volume.source else { return false }
-                return plan.masks.runDirectories.contains { MaskPlan.holds(source, $0) }
+                return plan.masks.runDirectories.contains { MaskPlan.containsPath(source, $0) }
             } ?? true
         }
         return seesRun && geteuid() == 0 ? mesh_new_file_events() : -1
@@ -45,9 +45,9 @@ final class RunGate {
     func watch(_ directory: Int32) -> Bool { descriptor >= 0 && mesh_watch_files(descriptor, directory) == 0 }
 
     /// Reads the kernel's events.
-    func collect() {
+    func readEvents() {
         var event = mesh_file_event()
-        for _ in 0..<max(0, RunGate.eventsMaximum - opens.count) {
+        for _ in 0..<max(0, RunOpenInterceptor.eventsMaximum - opens.count) {
             guard descriptor >= 0, mesh_next_file_event(descriptor, &event) == 0 else { return }
             guard event.is_open == 0 else {
                 opens.append(event.file)
@@ -62,7 +62,7 @@ final class RunGate {
     ///
     /// - Parameter admits: returns whether to allow an open, given the file's descriptor and name.
     func answerOpens(_ admits: (Int32, SystemText) -> Bool) {
-        collect()
+        readEvents()
         while !opens.isEmpty {
             let file: Int32 = opens.removeFirst()
             var path = [UInt8](repeating: 0, count: Int(PATH_MAX))

@@ -7,7 +7,7 @@
 //   user: root, run by a user    A: 0 ← caller, 1… ← /etc/subuid's ranges     B: same as A
 //   user: root, run by root      A: all of the launcher's IDs, unchanged      B: same as A
 
-package struct IdentityPlan: Equatable, Sendable {
+package struct IDMappingPlan: Equatable, Sendable {
     /// A line of an ID map: `count` IDs starting at `inside` map to the IDs starting at `outside`.
     package struct Extent: Equatable, Sendable {
         package var inside: UInt32
@@ -40,8 +40,8 @@ package struct IdentityPlan: Equatable, Sendable {
     /// Whether the workload keeps the caller's IDs, and so has no capabilities and can't gain privileges.
     package var isKept: Bool
 
-    package static func keep(user: UInt32, group: UInt32) -> IdentityPlan {
-        IdentityPlan(
+    package static func keepingCallerIDs(user: UInt32, group: UInt32) -> IDMappingPlan {
+        IDMappingPlan(
             users: [Extent(0, user, 1)], groups: [Extent(0, group, 1)], writer: .anybody,
             innerUsers: [Extent(user, 0, 1)], innerGroups: [Extent(group, 0, 1)], isKept: true)
     }
@@ -51,21 +51,21 @@ package struct IdentityPlan: Equatable, Sendable {
     /// - Parameters:
     ///   - users: the launcher's /proc/self/uid_map.
     ///   - groups: the launcher's /proc/self/gid_map.
-    package static func wholeRange(users: [Extent], groups: [Extent]) -> IdentityPlan {
+    package static func wholeRange(users: [Extent], groups: [Extent]) -> IDMappingPlan {
         func same(_ extents: [Extent]) -> [Extent] {
             extents.map { Extent($0.inside, $0.inside, $0.count) }
         }
-        return IdentityPlan(
+        return IDMappingPlan(
             users: same(users), groups: same(groups), writer: .launcher, innerUsers: same(users),
             innerGroups: same(groups), isKept: false)
     }
 
     package static func subordinate(
         user: UInt32, group: UInt32, userRanges: [SubordinateRange], groupRanges: [SubordinateRange]
-    ) -> IdentityPlan {
+    ) -> IDMappingPlan {
         let users = extents(own: user, userRanges)
         let groups = extents(own: group, groupRanges)
-        return IdentityPlan(
+        return IDMappingPlan(
             users: users, groups: groups, writer: .subordinate,
             innerUsers: users.map { Extent($0.inside, $0.inside, $0.count) },
             innerGroups: groups.map { Extent($0.inside, $0.inside, $0.count) }, isKept: false)
@@ -91,7 +91,7 @@ package struct IdentityPlan: Equatable, Sendable {
     }
 
     /// Formats `extents` as the contents of a uid_map or gid_map file.
-    package static func text(_ extents: [Extent]) -> String {
+    package static func mapFileText(_ extents: [Extent]) -> String {
         extents.map { "\($0.inside) \($0.outside) \($0.count)\n" }.joined()
     }
 

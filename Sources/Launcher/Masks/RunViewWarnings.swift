@@ -1,6 +1,6 @@
 // Prints a warning for each case in which a workload's private /run behaves differently from the host's.
 
-struct RunNotices {
+struct RunViewWarnings {
     enum Kind: Hashable {
         /// The workload has created a directory in /run, which only it can see.
         case privateDirectory
@@ -26,9 +26,9 @@ struct RunNotices {
     private var given: Set<Kind> = []
 
     /// Whether the workload may have acquired a lock while another process also held it.
-    var hasConflict: Bool { given.contains(.conflict) }
+    var hasLockConflict: Bool { given.contains(.conflict) }
 
-    mutating func give(_ kind: Kind, about name: SystemText, in directory: String) {
+    mutating func warnOnce(_ kind: Kind, about name: SystemText, in directory: String) {
         guard given.insert(kind).inserted else { return }
         let path: String = "\(directory)/\(name)"
         let advice: String = "keep locks in /run/lock or another existing directory"

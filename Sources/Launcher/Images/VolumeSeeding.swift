@@ -7,7 +7,7 @@ import CLinuxShims
 import Glibc
 import SystemIO
 
-enum VolumeFilling {
+enum VolumeSeeding {
     /// The name prefix of a draft: a temporary directory that stays locked while a launch populates it.
     private static let draftPrefix = ".filling-"
     /// The nanoseconds value in the mtime that marks a volume as blank. Creating the first file changes the mtime, which clears
@@ -29,10 +29,10 @@ enum VolumeFilling {
         let moving = "\(parent)/\(draftPrefix)\(directory[end...].dropFirst()).moving"
         if Directories.exists(directory), place < 0 || !isBlank(directory) { return wait(for: moving) }
         removeAbandonedDrafts(in: parent)
-        let (draft, lock) = try makeDraft(in: parent, for: directory)
+        let (draft, lock) = try createStagingDirectory(in: parent, for: directory)
         defer { close(lock) }
         if place >= 0, let path = ImageTree.path(of: place) { try copy(path, to: draft) }
-        if isAsNew(draft) {
+        if isPristine(draft) {
             let now = timespec(tv_sec: time(nil), tv_nsec: blankMark)
             futimens(lock, [now, now])
         }
@@ -46,7 +46,7 @@ enum VolumeFilling {
         guard code == EEXIST || code == ENOTEMPTY else {
             throw LaunchFailure("cannot create the volume \(directory): \(errorText(code))", fix: "")
         }
-        guard !isAsNew(draft), mesh_rename_new(draft, moving) == 0 else { return wait(for: moving) }
+        guard !isPristine(draft), mesh_rename_new(draft, moving) == 0 else { return wait(for: moving) }
         defer { _ = try? removeTree(moving) }
         if isBlank(directory) { try move(moving, into: directory) }
     }
@@ -61,7 +61,7 @@ enum VolumeFilling {
     }
 
     /// Returns whether `directory` is empty and has the owner and mode of a newly created directory.
-    private static func isAsNew(_ directory: String) -> Bool {
+    private static func isPristine(_ directory: String) -> Bool {
         var status = stat()
         return lstat(directory, &status) == 0 && status.st_mode == S_IFDIR | 0o755
             && status.st_uid == geteuid()
@@ -70,7 +70,7 @@ enum VolumeFilling {
 
     private static func isBlank(_ directory: String) -> Bool {
         var status = stat()
-        return lstat(directory, &status) == 0 && status.st_mtim.tv_nsec == blankMark && isAsNew(directory)
+        return lstat(directory, &status) == 0 && status.st_mtim.tv_nsec == blankMark && isPristine(directory)
     }
 
     /// Moves the contents, owner and mode of `draft` to `directory`, which isn't replaced because other programs may have mounted it.
@@ -90,7 +90,7 @@ enum VolumeFilling {
     // MARK: New volumes
 
     /// Creates a world-writable directory if it doesn't exist. Several programs may call this concurrently.
-    static func makeEmpty(_ directory: String) throws(LaunchFailure) {
+    static func createWorldWritable(_ directory: String) throws(LaunchFailure) {
         let former = umask(0)
         defer { umask(former) }
         let parent = String(directory[..<(directory.lastIndex(of: "/") ?? directory.startIndex)])
@@ -101,7 +101,7 @@ enum VolumeFilling {
         }
     }
 
-    private static func makeDraft(
+    private static func createStagingDirectory(
         in parent: String, for directory: String
     ) throws(LaunchFailure) -> (path: String, lock: Int32) {
         while true {
@@ -129,7 +129,9 @@ enum VolumeFilling {
     }
 
     private static func copy(_ source: String, to directory: String) throws(LaunchFailure) {
-        guard case .found(let program) = Programs.search(SystemText("cp"), path: Array("/usr/bin:/bin".utf8))
+        guard
+            case .found(let program) = ExecutableLocator.search(
+                SystemText("cp"), path: Array("/usr/bin:/bin".utf8))
         else {
             throw LaunchFailure("cannot populate a volume without cp", fix: "install coreutils")
         }

@@ -1,7 +1,7 @@
 /// Delays the launcher's exit until a sidecar has accepted the exited program's last outgoing connections.
 ///
 /// While a sidecar is being replaced, those connections and their data wait in the listening sockets that the launcher holds.
-struct WaitingCalls {
+struct PendingConnectionWait {
     /// How long to wait, in nanoseconds. Replacing a sidecar takes about 0.1 s, and its callees respond within 2 s more.
     private static let timeout: UInt64 = 4_000_000_000
     private static let pause: UInt64 = 2_000_000
@@ -11,16 +11,16 @@ struct WaitingCalls {
     private(set) var next: UInt64?
 
     /// Returns whether the launcher may exit now. Prints an error if connections are still undelivered at the timeout.
-    mutating func mayEnd(_ sidecar: SidecarSupervision, at now: UInt64) -> Bool {
+    mutating func canExit(_ sidecar: SidecarSupervision, at now: UInt64) -> Bool {
         // Once waiting, also wait until the sidecar is ready, because it would otherwise drop accepted connections at shutdown.
         guard sidecar.hasWaitingCalls || deadline != nil && !sidecar.isReady else { return true }
-        let deadline: UInt64 = self.deadline ?? now &+ WaitingCalls.timeout
+        let deadline: UInt64 = self.deadline ?? now &+ PendingConnectionWait.timeout
         self.deadline = deadline
-        next = now &+ WaitingCalls.pause
+        next = now &+ PendingConnectionWait.pause
         guard now >= deadline else { return false }
         StandardStreams.printError(
             "the program's last connections weren't delivered: no sidecar accepted them within "
-                + "\(WaitingCalls.timeout / 1_000_000_000) s of its exit")
+                + "\(PendingConnectionWait.timeout / 1_000_000_000) s of its exit")
         return true
     }
 }

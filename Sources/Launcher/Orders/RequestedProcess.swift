@@ -15,7 +15,7 @@ struct ExecutionContext {
     /// The namespaces of the program that runs as PID 1, while it is running.
     var namespace: ProgramNamespace?
     /// The image's mount tree if each run of the program is PID 1 of a new namespace; otherwise nil.
-    var tree: ProgramNamespace.Tree?
+    var tree: ProgramNamespace.MountTree?
     let environment: WorkloadEnvironment
     let directory: SystemText?
     /// Whether the workload keeps the caller's IDs, and so has no capabilities.
@@ -23,7 +23,7 @@ struct ExecutionContext {
     /// The workload's address in the mesh.
     let own: UInt32
     /// The user and capabilities of a program in an image, or nil for a host program.
-    let rights: ImageRights?
+    let rights: ImageCredentials?
 
     init(_ plan: LaunchPlan, workload: pid_t, namespace: ProgramNamespace?) throws(LaunchFailure) {
         func descriptor(_ name: String) throws(LaunchFailure) -> Int32 {
@@ -41,7 +41,7 @@ struct ExecutionContext {
     }
 
     /// The context of a program with an image of its own.
-    init(_ part: ImagePart, mounts: Int32, beside first: ExecutionContext) {
+    init(_ part: ProgramWithImage, mounts: Int32, beside first: ExecutionContext) {
         user = first.user
         self.mounts = mounts
         environment = WorkloadEnvironment(part.environment)
@@ -62,7 +62,7 @@ struct ExecutionContext {
     }
 }
 
-struct OrderedProcess {
+struct RequestedProcess {
     let order: ProgramExecRequest
     let context: ExecutionContext
     let streams: [Int32]
@@ -75,11 +75,11 @@ struct OrderedProcess {
         do throws(LaunchFailure) {
             setsid()
             if !isInside { try context.enter() }
-            let rights: ImageRights? = try orderedRights()
+            let rights: ImageCredentials? = try requestedCredentials()
             // A file transfer runs as the workload's root, as with Docker.
             if order.transfer == nil {
                 try enterDirectory()
-                try rights?.take(streams: streams)
+                try rights?.apply(streams: streams)
             }
             for (index, stream) in streams.enumerated() { dup2(stream, Int32(index)) }
             if order.hasTerminal {
@@ -88,15 +88,15 @@ struct OrderedProcess {
             Descriptors.closeAll(but: [connection])
             if let probe = order.probe { ProbeRun(probe: probe, own: context.own).run() }
             order.transfer?.run(rights: rights)
-            try become(home: order.user == nil ? nil : rights?.user.home)
+            try executeProgram(home: order.user == nil ? nil : rights?.user.home)
         } catch {
-            OrderedPrograms.refuse(error, to: connection)
+            RequestedPrograms.reportStartFailure(error, to: connection)
             _exit(error.exitCode)
         }
     }
 
     /// Returns the credentials for the requested user, looked up in the workload's current /etc/passwd and /etc/group.
-    private func orderedRights() throws(LaunchFailure) -> ImageRights? {
+    private func requestedCredentials() throws(LaunchFailure) -> ImageCredentials? {
         guard let name = order.user else { return context.rights }
         guard let own = context.rights else {
             throw LaunchFailure("--user \(name) requires a workload with an image", fix: "omit --user")
@@ -110,17 +110,17 @@ struct OrderedProcess {
             user = try ImageUser(name, passwd: content("/etc/passwd"), group: content("/etc/group"))
         } catch { throw LaunchFailure(error) }
         guard !own.isAlone || user.userID == own.user.userID else {
-            throw LaunchFailure("cannot switch to user \(name)", fix: ImageRights.idFix)
+            throw LaunchFailure("cannot switch to user \(name)", fix: ImageCredentials.idFix)
         }
-        return ImageRights(
+        return ImageCredentials(
             user: user, capabilities: own.capabilities, isAlone: own.isAlone,
             groups: own.groups == nil ? nil : [user.groupID] + user.groups)
     }
 
     /// Changes to the workload's initial directory, if that can still be reached, and from there to the requested one.
     private func enterDirectory() throws(LaunchFailure) {
-        if let directory = context.directory { _ = chdir(directory.terminated) }
-        guard let directory = order.directory.map({ SystemText($0) }), chdir(directory.terminated) < 0 else {
+        if let directory = context.directory { _ = chdir(directory.cString) }
+        guard let directory = order.directory.map({ SystemText($0) }), chdir(directory.cString) < 0 else {
             return
         }
         let code = errno
@@ -130,13 +130,13 @@ struct OrderedProcess {
             exitCode: code == ENOENT ? ExitCode.notFound : ExitCode.notExecutable)
     }
 
-    private func become(home: String?) throws(LaunchFailure) -> Never {
+    private func executeProgram(home: String?) throws(LaunchFailure) -> Never {
         var environment = context.environment
         if let home { environment.set(SystemText("HOME=\(home)")) }
         for variable in order.environment { environment.set(SystemText(variable)) }
         let words = order.words.map { SystemText($0) }
         let path: SystemText
-        switch Programs.search(words[0], path: environment.value("PATH")) {
+        switch ExecutableLocator.search(words[0], path: environment.value("PATH")) {
         case .found(let found): path = found
         case .notExecutable(let found):
             throw LaunchFailure(
@@ -155,10 +155,10 @@ struct OrderedProcess {
         if order.isDetached {
             let null: Int32 = try checked(open("/dev/null", O_RDWR | O_CLOEXEC), "cannot open /dev/null")
             for stream: Int32 in 0...2 { dup2(null, stream) }
-            OrderedPrograms.report(.ended(waitStatus: 0), to: connection)
+            RequestedPrograms.report(.ended(waitStatus: 0), to: connection)
         }
         _ = mesh_execute(
-            path.terminated, CStrings(words).pointers, CStrings(environment.variables).pointers)
+            path.cString, CStrings(words).pointers, CStrings(environment.variables).pointers)
         let code = errno
         throw LaunchFailure(
             "cannot execute \(path): \(denialText(code))",

@@ -3,7 +3,7 @@
 import SystemIO
 import Workloads
 
-struct HostSettings {
+struct HostSysctls {
     /// The sysctl values, keyed by their paths under /proc/sys/net.
     var values: [String: String] = [:]
 
@@ -21,8 +21,8 @@ struct HostSettings {
     ]
 
     /// Reads the settings of the caller's network namespace.
-    static func read() -> HostSettings {
-        var settings = HostSettings()
+    static func read() -> HostSysctls {
+        var settings = HostSysctls()
         for path in paths {
             let words = FileBytes.text("/proc/sys/net/" + path)?.split(whereSeparator: \.isWhitespace) ?? []
             if !words.isEmpty { settings.values[path] = words.joined(separator: " ") }
@@ -35,14 +35,14 @@ struct HostSettings {
     func settings(on datapath: WorkloadConfiguration.Datapath) -> [NetworkPlan.Setting] {
         var values = values
         // The value 2 enables TIME_WAIT reuse only for loopback traffic, so widen it to 1.
-        if values[HostSettings.reuse] == "2" { values[HostSettings.reuse] = "1" }
-        let ends = values[HostSettings.portRange]?.split(separator: " ").compactMap { Int($0) } ?? []
+        if values[HostSysctls.reuse] == "2" { values[HostSysctls.reuse] = "1" }
+        let ends = values[HostSysctls.portRange]?.split(separator: " ").compactMap { Int($0) } ?? []
         // Reuse requires TCP timestamps, which libslirp lacks. Instead, limit TIME_WAIT connections to a quarter of the ports.
-        if datapath == .slirp, values[HostSettings.reuse] == "1", ends.count == 2 {
-            let allowed = values[HostSettings.waitingMaximum].flatMap { Int($0) } ?? .max
-            values[HostSettings.waitingMaximum] = "\(min(allowed, (ends[1] - ends[0]) / 4))"
+        if datapath == .slirp, values[HostSysctls.reuse] == "1", ends.count == 2 {
+            let allowed = values[HostSysctls.waitingMaximum].flatMap { Int($0) } ?? .max
+            values[HostSysctls.waitingMaximum] = "\(min(allowed, (ends[1] - ends[0]) / 4))"
         }
-        return HostSettings.paths.compactMap { path in
+        return HostSysctls.paths.compactMap { path in
             values[path].map { NetworkPlan.Setting(path: "net/" + path, value: $0, isOptional: true) }
         }
     }

@@ -12,7 +12,7 @@ import Glibc
 import Primitives
 import SystemIO
 
-final class HostFollower {
+final class HostChangeMonitor {
     private struct Watch {
         var notice: DirectoryChangeNotifier
         var pause: MonotonicTime.Duration
@@ -22,16 +22,16 @@ final class HostFollower {
 
     /// Descriptors that report POLLPRI after a change of the workload's mounts.
     let mountTables: [Int32]
-    let gate: RunGate
+    let gate: RunOpenInterceptor
 
     private let trees: [MaskedTree]
     /// The mount namespace in which the host's files are visible without masks.
     private let outer: Int32
     private var masks: MaskPlan
-    private var names: NameFileWriter?
+    private var names: ResolverFileWriter?
     private var prompt = Watch(notice: DirectoryChangeNotifier(signal: SIGIO), pause: .milliseconds(1))
     private var lazy = Watch(
-        notice: DirectoryChangeNotifier(signal: SIGURG), pause: HostFollower.lazyPause.shortest)
+        notice: DirectoryChangeNotifier(signal: SIGURG), pause: HostChangeMonitor.lazyPause.shortest)
     private var lastFailure: LaunchFailure?
 
     private static let lazyPause: (shortest: MonotonicTime.Duration, longest: MonotonicTime.Duration) = (
@@ -39,7 +39,9 @@ final class HostFollower {
     )
 
     /// Opens the mount table of each tree, and leaves the calling process in the `outer` mount namespace.
-    init(_ trees: [MaskedTree], outer: Int32, gate: RunGate, _ plan: LaunchPlan) throws(LaunchFailure) {
+    init(_ trees: [MaskedTree], outer: Int32, gate: RunOpenInterceptor, _ plan: LaunchPlan)
+        throws(LaunchFailure)
+    {
         var tables: [Int32] = []
         for tree in trees {
             try MountSetup.enter(tree.namespace)
@@ -51,21 +53,21 @@ final class HostFollower {
         self.trees = trees
         self.outer = outer
         masks = plan.masks
-        names = plan.image == nil ? NameFileWriter(plan) : nil
+        names = plan.image == nil ? ResolverFileWriter(plan) : nil
     }
 
-    /// The time at which `act` should next be called, or nil if nothing is pending.
+    /// The time at which `processPendingWork` should next be called, or nil if nothing is pending.
     var dueAt: MonotonicTime? {
         let watches: [MonotonicTime] = [prompt, lazy].filter(\.isDue).map(\.quietUntil)
         return (watches + trees.flatMap(\.views).compactMap(\.dueAt)).min()
     }
 
     /// Schedules an update if `signal` is a directory change notification. Returns false for any other signal.
-    func take(_ signal: mesh_signal) -> Bool {
+    func handleSignal(_ signal: mesh_signal) -> Bool {
         if prompt.notice.matches(signal) {
             prompt.isDue = true
         } else if lazy.notice.matches(signal) {
-            let (shortest, longest) = HostFollower.lazyPause
+            let (shortest, longest) = HostChangeMonitor.lazyPause
             if !lazy.isDue {
                 lazy.pause =
                     MonotonicTime.current() < lazy.quietUntil ? min(lazy.pause * 4, longest) : shortest
@@ -80,19 +82,19 @@ final class HostFollower {
     func requestUpdate() { prompt.isDue = true }
 
     /// Whether a program may have acquired a lock in /run while another process also held it.
-    var hasConflict: Bool { trees.flatMap(\.views).contains(where: \.notices.hasConflict) }
+    var hasLockConflict: Bool { trees.flatMap(\.views).contains(where: \.notices.hasLockConflict) }
 
-    func act() {
+    func processPendingWork() {
         updateIfDue()
         gate.answerOpens { file, name in
-            trees.flatMap(\.views).allSatisfy { $0.admits(file, named: name, hiding: masks.places) }
+            trees.flatMap(\.views).allSatisfy { $0.allowsOpen(file, named: name, hiding: masks.places) }
         }
     }
 
     private func updateIfDue() {
         let now = MonotonicTime.current()
         guard let dueAt, dueAt <= now else { return }
-        if prompt.isDue, prompt.quietUntil <= now { watchPromptly() }
+        if prompt.isDue, prompt.quietUntil <= now { rearmPromptWatches() }
         if lazy.isDue, lazy.quietUntil <= now {
             lazy.notice.removeAll()
             for path in masks.watchedDirectories { lazy.notice.watch(path, for: [.created, .deleted]) }
@@ -101,7 +103,7 @@ final class HostFollower {
         }
         if update() {
             // Reset the pause, because more changes tend to follow, as when a directory is deleted and recreated.
-            (lazy.isDue, lazy.pause, lazy.quietUntil) = (true, HostFollower.lazyPause.shortest, now)
+            (lazy.isDue, lazy.pause, lazy.quietUntil) = (true, HostChangeMonitor.lazyPause.shortest, now)
         }
         // An update scans all of /run. Pause at least as long as it took, so that half of the time is left for opens blocked by `gate`.
         let end = MonotonicTime.current()
@@ -109,17 +111,17 @@ final class HostFollower {
     }
 
     /// Propagates the program's final changes in /run to the host, after the program has exited.
-    func finish() {
-        for view in trees.flatMap(\.views) where view.linkedPath != nil {
+    func flushRunChanges() {
+        for view in trees.flatMap(\.views) where view.backingPath != nil {
             try? view.prepare(hiding: masks.places)
         }
     }
 
-    private func watchPromptly() {
+    private func rearmPromptWatches() {
         prompt.isDue = false
         prompt.notice.removeAll()
-        let views: [RunView] = trees.flatMap(\.views)
-        for path in Set(views.map(\.path) + views.compactMap(\.linkedPath)) {
+        let views: [RunDirectoryView] = trees.flatMap(\.views)
+        for path in Set(views.map(\.path) + views.compactMap(\.backingPath)) {
             prompt.notice.watch(path, for: [.created, .deleted])
         }
         for path in names?.directories ?? [] {
@@ -130,7 +132,7 @@ final class HostFollower {
     /// Updates all masks and name resolution files, and returns whether a masked path has appeared or disappeared.
     private func update() -> Bool {
         let former: [String] = masks.directories + masks.files
-        masks = masks.resurveyed()
+        masks = masks.refreshed()
         for tree in trees {
             var failure: LaunchFailure?
             do { try tree.prepare(masks) } catch { failure = error }

@@ -4,17 +4,17 @@ import Identity
 import Primitives
 import Workloads
 
-package enum NameFiles {
+package enum ResolverFiles {
     /// Returns the workload's resolv.conf, which keeps the host's search list and options.
     ///
     /// Queries are retried after 2 s instead of 5 s, because a query is lost when a sidecar is replaced. Some resolvers use the
     /// timeout for all attempts together, and a callee may need most of it. A short name is queried as is before the search list
     /// is applied, because it may be a workload's name.
-    package static func resolver(host file: [UInt8], range: MeshRange = .original) -> String {
+    package static func resolvConf(host file: [UInt8], range: MeshRange = .original) -> String {
         let kept = lines(file).filter { ["search", "domain", "options", "sortlist"].contains($0[0]) }
         return
             (["nameserver \(range.nameService.address)"] + kept.map { $0.joined(separator: " ") }
-            + [WorkloadResolver.options, timeouts(host: file)])
+            + [WorkloadResolver.options, timeoutOptions(host: file)])
             .map { $0 + "\n" }.joined()
     }
 
@@ -22,7 +22,7 @@ package enum NameFiles {
     ///
     /// musl reads the first `timeout` on a line, as the total for all attempts. glibc and Go read the last, as the timeout for
     /// each of the five attempts.
-    private static func timeouts(host file: [UInt8]) -> String {
+    private static func timeoutOptions(host file: [UInt8]) -> String {
         let options: [String] = lines(file).filter { $0[0] == "options" }.flatMap { $0 }
         func value(_ prefix: String) -> Int? {
             options.last { $0.hasPrefix(prefix) }.flatMap { Int($0.dropFirst(prefix.count)) }
@@ -44,7 +44,7 @@ package enum NameFiles {
     ///   - hasState: whether to list `state.mesh`, so that it resolves without a DNS query.
     ///   - known: additional names. Those that map to an address are listed.
     ///   - callsOwnInstances: whether the sidecar resolves the workload's own name, which is then omitted.
-    package static func hosts(
+    package static func hostsFile(
         _ workload: WorkloadName, own: UInt32, host: String, file: [UInt8], hasState: Bool,
         known: [NameAlias] = [], callsOwnInstances: Bool = false
     ) -> String {

@@ -13,7 +13,7 @@ import Glibc
 import SystemIO
 import Workloads
 
-struct ProcessOne {
+struct PID1Program {
     let process: pid_t
     /// The original signal, if init has killed the program with SIGKILL in its place.
     private var fatalSignal: Int32?
@@ -42,7 +42,7 @@ struct ProcessOne {
     }
 
     /// Returns the wait status that the program would have had if it weren't PID 1.
-    func status(_ waitStatus: Int32) -> Int32 {
+    func adjustedWaitStatus(_ waitStatus: Int32) -> Int32 {
         WaitStatus(raw: waitStatus) == .killed(signal: SIGKILL) ? fatalSignal ?? waitStatus : waitStatus
     }
 
@@ -50,11 +50,11 @@ struct ProcessOne {
     /// blocked signal counts as awaited only if the program keeps sleeping.
     private func isUnhandled(_ signal: Int32) -> Bool {
         var sleeps = 0
-        for _ in 0..<ProcessOne.readingsMaximum where sleeps < ProcessOne.sleepsMinimum {
+        for _ in 0..<PID1Program.readingsMaximum where sleeps < PID1Program.sleepsMinimum {
             guard let masks = masks(), !masks.handles(signal) else { return false }
             if !masks.blocks(signal), masks.isStopped || isUnhandledWhenStopped(signal) { return true }
             if masks.isSleeping { sleeps += 1 }
-            usleep(ProcessOne.pauseMicroseconds)
+            usleep(PID1Program.pauseMicroseconds)
         }
         return false
     }
@@ -63,13 +63,13 @@ struct ProcessOne {
     /// interrupts that call.
     private func isUnhandledWhenStopped(_ signal: Int32) -> Bool {
         kill(process, SIGSTOP)
-        for _ in 0..<ProcessOne.stopReadingsMaximum {
+        for _ in 0..<PID1Program.stopReadingsMaximum {
             guard let masks = masks() else { break }
             if masks.isStopped {
                 if !masks.handles(signal), !masks.blocks(signal) { return true }
                 break
             }
-            usleep(ProcessOne.pauseMicroseconds)
+            usleep(PID1Program.pauseMicroseconds)
         }
         kill(process, SIGCONT)
         return false
