@@ -24,9 +24,9 @@ final class ChildChannel {
         }
     }
 
-    enum Input { case some, more, nothing, end }
+    enum ReadResult { case some, more, nothing, end }
     /// The error thrown when the other end sends an invalid frame.
-    struct Malformed: Error {}
+    struct MalformedFrameError: Error {}
 
     let descriptor: Int32
     /// Whether any data has been received on this channel.
@@ -76,7 +76,7 @@ final class ChildChannel {
                 mesh_send(descriptor, $0.baseAddress, isLast ? $0.count : 1, leaving, count)
             }
             if sent < 0, [EAGAIN, ENOBUFS, ETOOMANYREFS].contains(errno) { return false }
-            // Discard the output, because the other end has closed. `fill` reports that.
+            // Discard the output, because the other end has closed. `readAvailable` reports that.
             if sent < 0 { output = OutputQueue() }
             for other in leaving.prefix(count) { close(other) }
             leaving.removeFirst(count)
@@ -96,7 +96,7 @@ final class ChildChannel {
     // MARK: Receiving
 
     /// Performs one read from the socket. Call `next` afterwards to get the frames.
-    func fill() -> Input {
+    func readAvailable() -> ReadResult {
         input.removeSubrange(..<start)
         start = 0
         var size = 0
@@ -114,11 +114,11 @@ final class ChildChannel {
         return size == buffer.count ? .more : .some
     }
 
-    func next() throws(Malformed) -> Frame? {
-        guard arrived.count <= Limits.childChannelDescriptorsMaximum else { throw Malformed() }
+    func nextFrame() throws(MalformedFrameError) -> Frame? {
+        guard arrived.count <= Limits.childChannelDescriptorsMaximum else { throw MalformedFrameError() }
         while input.count - start >= 4 {
             let count = length(at: start)
-            guard count <= Limits.childChannelFrameMaximum else { throw Malformed() }
+            guard count <= Limits.childChannelFrameMaximum else { throw MalformedFrameError() }
             let end = start + 4 + count
             guard end <= input.count else { break }
             defer { start = end }
@@ -127,7 +127,7 @@ final class ChildChannel {
             var at = start + 5
             while at < end {
                 guard at + 4 <= end, length(at: at) <= end - at - 4, frame.fields.count < 32 else {
-                    throw Malformed()
+                    throw MalformedFrameError()
                 }
                 let next = at + 4 + length(at: at)
                 frame.fields.append(Array(input[at + 4..<next]))

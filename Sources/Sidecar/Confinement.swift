@@ -23,11 +23,11 @@ extension Confinement {
 
     /// Drops the capability to switch namespaces, on a thread that stays in its network namespace. That thread creates sockets,
     /// and the event loop binds them.
-    static func stayInNamespace() {
+    static func restrictNamespaceThread() {
         _ = mesh_keep_capabilities(1 << UInt64(MESH_CAN_OPEN_RAW_SOCKETS) | lowPorts)
     }
 
     /// Drops all capabilities except binding ports below 1024, which listeners for peers' ports need. Call this on the event
     /// loop's thread after the namespace threads have started.
-    static func stayOnHost() { _ = mesh_keep_capabilities(lowPorts) }
+    static func restrictEventLoopThread() { _ = mesh_keep_capabilities(lowPorts) }
 }

@@ -24,7 +24,7 @@ package enum Sidecar {
         if arguments.first == ScriptLaunch.subcommand { exit(ScriptProcess.run()) }
         if arguments.first == StateLaunch.subcommand { exit(StateProcess.run()) }
         if arguments.first == HTTPLaunch.subcommand { HTTPProcess.run() }
-        introduce()
+        sendProtocolLevel()
         mesh_tune_allocator()
         mesh_set_dumpable(0)
         signal(SIGPIPE, SIG_IGN)
@@ -36,10 +36,10 @@ package enum Sidecar {
         MultiThreadedEventLoopGroup.withCurrentThreadAsEventLoop { loop in
             let events: SocketEvents
             do throws(SystemError) { events = try SocketEvents(eventLoop: loop) } catch {
-                refuse("cannot poll the workload's sockets: \(error)")
+                failLaunch("cannot poll the workload's sockets: \(error)")
             }
             // Only now wait for the launcher's first message, because its planning takes about as long as the setup above.
-            let driver = driver(on: loop)
+            let driver = makeDriver(on: loop)
             driver.counters.descriptorsMaximum = descriptors
             driver.counters.confinementFailures = failures.count
             for failure in failures {
@@ -55,14 +55,14 @@ package enum Sidecar {
     }
 
     /// Waits for the launcher's start message, and creates the driver from it.
-    private static func driver(on loop: any EventLoop) -> Driver {
+    private static func makeDriver(on loop: any EventLoop) -> Driver {
         guard let launch = receiveStart() else { exit(125) }
         do {
             let configuration = try WorkloadConfiguration(canonical: launch.configuration)
             return Driver(
                 launch: launch, configuration: configuration, loop: loop, logger: logger(for: launch))
         } catch {
-            refuse("cannot read the configuration: \(error)")
+            failLaunch("cannot read the configuration: \(error)")
         }
     }
 
@@ -84,19 +84,19 @@ package enum Sidecar {
             return nil
         }
         guard case .start(let start)? = try? LauncherMessage(canonical: bytes)
-        else { refuse("expected a start message from mesh-launch; check that both are the same version") }
+        else { failLaunch("expected a start message from mesh-launch; check that both are the same version") }
         // Make the socket non-blocking, so that a suspended launcher can't stall the workload's flows.
         _ = fcntl(launcherSocket, F_SETFL, O_RDWR | O_NONBLOCK)
         return start
     }
 
     /// Sends the sidecar's protocol level to the launcher. A launcher from the first release ignores it.
-    private static func introduce() {
+    private static func sendProtocolLevel() {
         let message = SidecarMessage.speaks(LaunchProtocolLevel.own).encoded()
         mesh_send(launcherSocket, message, message.count, nil, 0)
     }
 
-    private static func refuse(_ why: String) -> Never {
+    private static func failLaunch(_ why: String) -> Never {
         let message = SidecarMessage.failed(why).encoded()
         mesh_send(launcherSocket, message, message.count, nil, 0)
         exit(125)

@@ -50,7 +50,7 @@ package struct AdminResponse: Sendable {
 package final class AdminSocket {
     package typealias Responder = (AdminRequest) -> AdminResponse
     /// A request handler that may respond asynchronously. It must call its callback exactly once, on the event loop.
-    package typealias PatientResponder = (AdminRequest, @escaping (AdminResponse) -> Void) -> Void
+    package typealias AsyncResponder = (AdminRequest, @escaping (AdminResponse) -> Void) -> Void
 
     private let path: String
     private let channel: any Channel
@@ -70,7 +70,7 @@ package final class AdminSocket {
 
     /// Opens the socket with a handler that responds asynchronously.
     package static func open(
-        path: String, on loop: any EventLoop, answer respond: @escaping PatientResponder
+        path: String, on loop: any EventLoop, answer respond: @escaping AsyncResponder
     ) throws(SystemError) -> EventLoopFuture<AdminSocket> {
         let descriptor = try Socket.listenUnix(at: path, backlog: 64)
         let state = NIOLoopBound(AdminState(respond: respond), eventLoop: loop)
@@ -98,10 +98,10 @@ package final class AdminSocket {
 
 /// The state that the connections of one socket share.
 private final class AdminState {
-    let respond: AdminSocket.PatientResponder
+    let respond: AdminSocket.AsyncResponder
     private var connectionCount = 0
 
-    init(respond: @escaping AdminSocket.PatientResponder) { self.respond = respond }
+    init(respond: @escaping AdminSocket.AsyncResponder) { self.respond = respond }
 
     func admitConnection() -> Bool {
         guard connectionCount < Limits.adminConnectionsMaximum else { return false }
@@ -109,7 +109,7 @@ private final class AdminState {
         return true
     }
 
-    func connectionEnded() { connectionCount -= 1 }
+    func releaseConnection() { connectionCount -= 1 }
 }
 
 private final class AdminHandler: ChannelInboundHandler, RemovableChannelHandler {
@@ -126,7 +126,7 @@ private final class AdminHandler: ChannelInboundHandler, RemovableChannelHandler
 
     func handlerRemoved(context: ChannelHandlerContext) {
         idle?.cancel()
-        state.connectionEnded()
+        state.releaseConnection()
     }
 
     func handlerAdded(context: ChannelHandlerContext) { restartIdleTimer(context) }

@@ -95,7 +95,7 @@ package final class FrameSocket {
                 address?.close()
                 switch result {
                 case .success(let channel): self.didConnect(channel)
-                case .failure(let error): self.didLose("\(self.path): \(error)")
+                case .failure(let error): self.didLoseConnection("\(self.path): \(error)")
                 }
             }
     }
@@ -106,7 +106,7 @@ package final class FrameSocket {
             return
         }
         guard channel.isActive else {
-            didLose("\(path): connection closed immediately")
+            didLoseConnection("\(path): connection closed immediately")
             return
         }
         state = .connected(channel)
@@ -114,7 +114,7 @@ package final class FrameSocket {
         report?(.connected)
     }
 
-    fileprivate func didLose(_ reason: String) {
+    fileprivate func didLoseConnection(_ reason: String) {
         switch state {
         // Reset the backoff only after a connection that lasted a second, so that a server that closes connections immediately
         // isn't retried every 10 ms.
@@ -150,6 +150,6 @@ private final class FrameSocketHandler: ChannelInboundHandler {
     }
 
     func channelInactive(context: ChannelHandlerContext) {
-        socket.didLose(reason)
+        socket.didLoseConnection(reason)
     }
 }

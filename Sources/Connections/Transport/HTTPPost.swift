@@ -5,7 +5,7 @@ import NIOHTTP1
 import NIOPosix
 import Primitives
 
-package struct HTTPAnswer: Sendable {
+package struct HTTPPostResponse: Sendable {
     package var status: Int
     /// The value of the `Retry-After` header, if it is a number of seconds.
     package var retryAfter: UInt64?
@@ -33,7 +33,8 @@ package struct HTTPPost {
     /// Sends the request over a new connection, which is closed afterwards. Must be called on `loop`. `completion` is called once
     /// on that loop, with the response, or with nil if none arrived within `timeout`.
     package func send(
-        on loop: any EventLoop, timeout: MonotonicTime.Duration, completion: @escaping (HTTPAnswer?) -> Void
+        on loop: any EventLoop, timeout: MonotonicTime.Duration,
+        completion: @escaping (HTTPPostResponse?) -> Void
     ) {
         let time = TimeAmount.nanoseconds(Int64(clamping: timeout.nanoseconds))
         let bound = NIOLoopBound((self, PostState(completion)), eventLoop: loop)
@@ -58,11 +59,11 @@ package struct HTTPPost {
 }
 
 private final class PostState {
-    private var completion: ((HTTPAnswer?) -> Void)?
+    private var completion: ((HTTPPostResponse?) -> Void)?
 
-    init(_ completion: @escaping (HTTPAnswer?) -> Void) { self.completion = completion }
+    init(_ completion: @escaping (HTTPPostResponse?) -> Void) { self.completion = completion }
 
-    func finish(_ answer: HTTPAnswer?) {
+    func finish(_ answer: HTTPPostResponse?) {
         completion?(answer)
         completion = nil
     }
@@ -74,7 +75,7 @@ private final class PostHandler: ChannelInboundHandler {
 
     private let post: HTTPPost
     private let state: PostState
-    private var answer: HTTPAnswer?
+    private var answer: HTTPPostResponse?
 
     init(_ post: HTTPPost, _ state: PostState) {
         self.post = post
@@ -97,7 +98,7 @@ private final class PostHandler: ChannelInboundHandler {
         switch unwrapInboundIn(data) {
         case .head(let head):
             guard head.status.code >= 200 else { return }
-            answer = HTTPAnswer(
+            answer = HTTPPostResponse(
                 status: Int(head.status.code),
                 retryAfter: head.headers.first(name: "retry-after").flatMap { UInt64($0) })
         case .body(let bytes):

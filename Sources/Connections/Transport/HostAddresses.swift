@@ -34,7 +34,7 @@ package enum HostAddresses {
 
     /// Returns the endpoints at which a socket listening on `endpoint` can be reached. A wildcard address expands to all of the
     /// host's addresses.
-    package static func reached(at endpoint: Endpoint) -> [Endpoint] {
+    package static func reachableEndpoints(at endpoint: Endpoint) -> [Endpoint] {
         guard endpoint.address.bytes.allSatisfy({ $0 == 0 }) else { return [endpoint] }
         return all(isDual: endpoint.address.v4 == nil).map { Endpoint($0, endpoint.port) }
     }

@@ -99,11 +99,11 @@ private final class IssuerExchange {
         switch event {
         case .connected: socket.send(signed)
         case .disconnected(let reason): problem = reason
-        case .frame(let body): finish(read(body))
+        case .frame(let body): finish(parseResponse(body))
         }
     }
 
-    private func read(_ body: [UInt8]) -> Result<IssuedCertificate, IssuerClientError> {
+    private func parseResponse(_ body: [UInt8]) -> Result<IssuedCertificate, IssuerClientError> {
         switch Result(catching: { () throws(IssuerMessageError) in try IssuerAnswer(canonical: body) }) {
         case .failure(let error): return .failure(.malformed("\(error)"))
         case .success(.refused(let reason)): return .failure(.refused(reason))

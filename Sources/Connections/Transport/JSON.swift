@@ -26,19 +26,19 @@ package struct JSONWriter: Sendable {
     // MARK: Objects and arrays
 
     package mutating func object(_ body: (inout JSONWriter) -> Void) {
-        enclosed(UInt8(ascii: "{"), UInt8(ascii: "}"), body)
+        writeDelimited(UInt8(ascii: "{"), UInt8(ascii: "}"), body)
     }
 
     package mutating func array<T>(_ items: some Sequence<T>, _ body: (inout JSONWriter, T) -> Void) {
-        enclosed(UInt8(ascii: "["), UInt8(ascii: "]")) { writer in
+        writeDelimited(UInt8(ascii: "["), UInt8(ascii: "]")) { writer in
             for item in items { body(&writer, item) }
         }
     }
 
-    private mutating func enclosed(
+    private mutating func writeDelimited(
         _ opening: UInt8, _ closing: UInt8, _ body: (inout JSONWriter) -> Void
     ) {
-        separate()
+        writeCommaIfNeeded()
         bytes.append(opening)
         needsComma = false
         body(&self)
@@ -49,51 +49,53 @@ package struct JSONWriter: Sendable {
     // MARK: Members of an object
 
     package mutating func member(_ key: StaticString, _ value: String?) {
-        name(key)
+        writeKey(key)
         if let value { self.value(value) } else { null() }
     }
 
     package mutating func member(_ key: StaticString, _ value: some BinaryInteger) {
-        name(key)
+        writeKey(key)
         self.value(value)
     }
 
     package mutating func member(_ key: StaticString, _ value: Bool) {
-        name(key)
+        writeKey(key)
         self.value(value)
     }
 
     package mutating func member(_ key: StaticString, _ body: (inout JSONWriter) -> Void) {
-        name(key)
+        writeKey(key)
         object(body)
     }
 
     package mutating func member<T>(
         _ key: StaticString, array items: some Sequence<T>, _ body: (inout JSONWriter, T) -> Void
     ) {
-        name(key)
+        writeKey(key)
         array(items, body)
     }
 
     /// Writes a member whose value is the bytes in lowercase hexadecimal, or null.
     package mutating func member(_ key: StaticString, hex: [UInt8]?) {
-        name(key)
+        writeKey(key)
         if let hex { value(hex: hex) } else { null() }
     }
 
     package mutating func member(_ key: StaticString, strings: some Sequence<String>) {
-        name(key)
+        writeKey(key)
         array(strings) { $0.value($1) }
     }
 
     /// Writes a member's key and the colon.
     ///
     /// - Parameter key: a key that needs no escaping.
-    private mutating func name(_ key: StaticString) {
+    private mutating func writeKey(_ key: StaticString) {
         append(atMost: key.utf8CodeUnitCount + 3) { text in
             let end = key.utf8CodeUnitCount &+ 1
             (text + 1).update(from: key.utf8Start, count: end &- 1)
-            (text[0], text[end], text[end &+ 1]) = (JSONWriter.mark, JSONWriter.mark, UInt8(ascii: ":"))
+            (text[0], text[end], text[end &+ 1]) = (
+                JSONWriter.quotationMark, JSONWriter.quotationMark, UInt8(ascii: ":")
+            )
             return end &+ 2
         }
     }
@@ -101,7 +103,7 @@ package struct JSONWriter: Sendable {
     // MARK: Values
 
     package mutating func value(_ text: String) {
-        separate()
+        writeCommaIfNeeded()
         quote(text)
         needsComma = true
     }
@@ -113,7 +115,7 @@ package struct JSONWriter: Sendable {
                 (text[end], text[end &+ 1]) = (Hex.digit(byte >> 4), Hex.digit(byte & 15))
                 end &+= 2
             }
-            (text[0], text[end]) = (JSONWriter.mark, JSONWriter.mark)
+            (text[0], text[end]) = (JSONWriter.quotationMark, JSONWriter.quotationMark)
             return end &+ 1
         }
         needsComma = true
@@ -125,7 +127,7 @@ package struct JSONWriter: Sendable {
 
     /// Writes a `UInt64` member. This overload avoids generic code for the type of most numbers in a flow record.
     package mutating func member(_ key: StaticString, _ value: UInt64) {
-        name(key)
+        writeKey(key)
         append(atMost: UInt64.digitsMaximum) {
             value.writeDigits(into: UnsafeMutableBufferPointer(start: $0, count: UInt64.digitsMaximum))
         }
@@ -141,12 +143,12 @@ package struct JSONWriter: Sendable {
     }
 
     private mutating func literal(_ text: String) {
-        separate()
+        writeCommaIfNeeded()
         bytes += text.utf8
         needsComma = true
     }
 
-    private static var mark: UInt8 { UInt8(ascii: "\"") }
+    private static var quotationMark: UInt8 { UInt8(ascii: "\"") }
 
     /// Appends a comma if needed, followed by the output of `write`, in one step. `write` returns the number of bytes that it wrote.
     @inline(__always)
@@ -160,7 +162,7 @@ package struct JSONWriter: Sendable {
         needsComma = false
     }
 
-    private mutating func separate() {
+    private mutating func writeCommaIfNeeded() {
         if needsComma { bytes.append(UInt8(ascii: ",")) }
         needsComma = false
     }
@@ -175,12 +177,12 @@ package struct JSONWriter: Sendable {
         bytes.append(UInt8(ascii: "\""))
         defer { bytes.append(UInt8(ascii: "\"")) }
         // Scan without an early exit, so that the compiler can vectorize the loop.
-        let found = text.reduce(UInt8(0)) { $0 | (JSONWriter.isEscaped($1) ? 1 : 0) }
+        let found = text.reduce(UInt8(0)) { $0 | (JSONWriter.needsEscaping($1) ? 1 : 0) }
         guard found != 0 else { return bytes.append(contentsOf: text) }
-        for byte in text { JSONWriter.isEscaped(byte) ? escape(byte) : bytes.append(byte) }
+        for byte in text { JSONWriter.needsEscaping(byte) ? escape(byte) : bytes.append(byte) }
     }
 
-    private static func isEscaped(_ byte: UInt8) -> Bool {
+    private static func needsEscaping(_ byte: UInt8) -> Bool {
         byte < 0x20 || byte == UInt8(ascii: "\"") || byte == UInt8(ascii: "\\") || byte == 0x7F
     }
 

@@ -15,7 +15,7 @@ package struct MetricsText: Sendable {
     /// - Parameters:
     ///   - name: the metric's name, which must end in `_total` for a counter.
     ///   - body: a closure that adds the family's samples.
-    package mutating func family(
+    package mutating func addFamily(
         _ name: String, _ kind: MetricKind, _ help: String, _ body: (inout MetricFamily) -> Void
     ) {
         var family = MetricFamily(name: name)
@@ -25,10 +25,10 @@ package struct MetricsText: Sendable {
     }
 
     /// Writes a metric family that has a single sample without labels.
-    package mutating func single(
+    package mutating func addSingleSample(
         _ name: String, _ kind: MetricKind, _ help: String, _ value: some BinaryInteger
     ) {
-        family(name, kind, help) { $0.sample([], value) }
+        addFamily(name, kind, help) { $0.sample([], value) }
     }
 }
 

@@ -26,7 +26,7 @@ package final class NodeClient {
         /// A peer asks this sidecar to connect back to it; see `SidecarCore.Input.callRequested`.
         case callRequested([UInt8], issuerKeyID: [UInt8], endpoints: [Endpoint])
         /// An inbound connection is waiting at a relay, to be fetched from these endpoints.
-        case callWaits(CallNumber, at: [Endpoint])
+        case callWaits(CallbackID, at: [Endpoint])
         /// The current sequence number of the host's trust bundle.
         case trust(sequence: UInt64)
         /// The node runs in a guest container, and the named host has accepted it.
@@ -87,9 +87,9 @@ package final class NodeClient {
 
     package func unsubscribe(_ topic: TopicID) { send(.unsubscribe(topic)) }
 
-    package func tell(_ message: PolicyMessage) { send(.policy(message)) }
+    package func sendPolicyMessage(_ message: PolicyMessage) { send(.policy(message)) }
 
-    package func call(_ route: CallRoute) { send(.call(route)) }
+    package func requestCallback(_ route: RoutedCallbackRequest) { send(.call(route)) }
 
     @discardableResult
     private func send(_ message: ClientMessage) -> Bool { socket.send(message.encoded()) }
@@ -113,8 +113,8 @@ package final class NodeClient {
 
     private func handle(_ message: NodeMessage) {
         switch message {
-        case .announcement(let bytes, _): announced(bytes)
-        case .certificate(let leaf, let issuer): received(leaf: leaf, issuer: issuer)
+        case .announcement(let bytes, _): handleAnnouncement(bytes)
+        case .certificate(let leaf, let issuer): handleCertificates(leaf: leaf, issuer: issuer)
         case .tombstone(let bytes): report(.tombstone(bytes))
         case .refused(let reason): report(.refused(reason))
         case .policy(let message): report(.policy(message))
@@ -133,7 +133,7 @@ package final class NodeClient {
         }
     }
 
-    private func announced(_ bytes: [UInt8]) {
+    private func handleAnnouncement(_ bytes: [UInt8]) {
         guard let announcement = try? Announcement(canonical: bytes) else {
             return report(.refused("the node sent a malformed announcement"))
         }
@@ -146,7 +146,7 @@ package final class NodeClient {
         send(.certificateRequest(hash: hash))
     }
 
-    private func received(leaf: [UInt8], issuer: [UInt8]) {
+    private func handleCertificates(leaf: [UInt8], issuer: [UInt8]) {
         let hash = SHA256.hash(leaf)
         if chains.count >= Limits.clientCertificatesMaximum { chains.removeAll() }
         chains[hash] = [leaf, issuer]

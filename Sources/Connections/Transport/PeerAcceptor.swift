@@ -13,7 +13,7 @@
 //   only memory is a slot (`HandshakeSlots`); its bytes stay in the kernel, which limits them. `FirstFlightGate`
 //   validates the bytes, and the session later reads and validates them again.
 //
-//   Another process may also pass in connections that it accepted on its own port (`take(from:)`). They are
+//   Another process may also pass in connections that it accepted on its own port (`receiveConnections(from:)`). They are
 //   checked in the same way.
 //
 //   The thread starts when the first keys arrive; until then, connections wait in the kernel. At most
@@ -43,11 +43,11 @@ package final class PeerAcceptor: @unchecked Sendable {
     /// The number of connections passed to `admit` that the event loop hasn't picked up yet.
     private var waiting = 0
 
-    /// Creates an acceptor. Its thread starts with the first call of `use`.
+    /// Creates an acceptor. Its thread starts with the first call of `setKeys`.
     ///
     /// - Parameters:
     ///   - listeners: non-blocking listening sockets, which this object closes.
-    ///   - admit: called on the acceptor thread with a connected socket, which it then owns. It must call `taken` once it
+    ///   - admit: called on the acceptor thread with a connected socket, which it then owns. It must call `releasePendingSlot` once it
     ///     processes the socket.
     ///   - refuse: called on the acceptor thread just before a socket with an invalid first flight is closed. Unauthenticated
     ///     peers control how often this happens.
@@ -62,7 +62,7 @@ package final class PeerAcceptor: @unchecked Sendable {
     }
 
     /// Sets the keys that a peer's first handshake message must match, and starts the thread on the first call.
-    package func use(_ keys: FirstFlightKeys) throws(SystemError) {
+    package func setKeys(_ keys: FirstFlightKeys) throws(SystemError) {
         let isFirst = lock.withLock {
             self.keys = keys
             defer { hasStarted = true }
@@ -77,7 +77,7 @@ package final class PeerAcceptor: @unchecked Sendable {
     /// Also receives connections over this Unix socket, one descriptor with each byte, until its other end closes.
     ///
     /// - Parameter giver: a non-blocking socket, which this object closes.
-    package func take(from giver: Int32) {
+    package func receiveConnections(from giver: Int32) {
         lock.withLock {
             guard !isClosed else {
                 _ = Glibc.close(giver)
@@ -88,7 +88,7 @@ package final class PeerAcceptor: @unchecked Sendable {
         }
     }
 
-    package func taken() { lock.withLock { waiting -= 1 } }
+    package func releasePendingSlot() { lock.withLock { waiting -= 1 } }
 
     /// Stops accepting connections and closes the listeners.
     package func close() {
@@ -126,7 +126,7 @@ package final class PeerAcceptor: @unchecked Sendable {
             for giver in givers { mesh_epoll_want(epoll, giver, AcceptorLoop.readable, 0) }
         }
         // Read the keys after each wait, because the handshake message that wakes the thread may use newer keys.
-        while loop.turn({ [self] in lock.withLock { isClosed ? nil : keys.map { ($0, givers) } } }) {
+        while loop.runOnce({ [self] in lock.withLock { isClosed ? nil : keys.map { ($0, givers) } } }) {
             if loop.goneGivers.isEmpty { continue }
             lock.withLock {
                 givers.subtract(loop.goneGivers)
@@ -181,14 +181,14 @@ private struct AcceptorLoop {
     }
 
     /// Waits for events and handles them. Returns false once `newest` returns nil, which means that the acceptor was closed.
-    mutating func turn(_ newest: () -> (keys: FirstFlightKeys, givers: Set<Int32>)?) -> Bool {
+    mutating func runOnce(_ newest: () -> (keys: FirstFlightKeys, givers: Set<Int32>)?) -> Bool {
         let count = mesh_epoll_ready(epoll, &ready, Int32(ready.count), slots.silentCount > 0 ? 1_000 : -1)
         guard let (keys, givers) = newest() else { return false }
-        gate.use(keys)
+        gate.setKeys(keys)
         let events = ready.prefix(Int(max(0, count))).map(\.descriptor)
         // Handle existing connections first, because accepting new ones can evict old ones, whose descriptor numbers are then reused.
         for socket in events where !listeners.contains(socket) {
-            if givers.contains(socket) { receive(from: socket) } else { look(at: socket) }
+            if givers.contains(socket) { receive(from: socket) } else { recheckConnection(at: socket) }
         }
         for socket in events where listeners.contains(socket) { accept(from: socket) }
         for late in slots.expire(at: MonotonicTime.current()) { Socket.abort(late) }
@@ -206,17 +206,17 @@ private struct AcceptorLoop {
                 return
             }
             let source = ConnectionSource(endpoint?.address ?? IPAddress(v4: 0))
-            guard slots.isInTime(source, at: now) else {
+            guard slots.passesRateLimit(source, at: now) else {
                 Socket.abort(socket)
                 continue
             }
-            switch judge(socket) {
+            switch checkFirstFlight(socket) {
             case .passes: admit(socket)
             case .refused:
                 refuse?(socket)
                 Glibc.close(socket)
             case .incomplete:
-                for old in slots.hold(socket, from: source, at: now) { Socket.abort(old) }
+                for old in slots.addSilent(socket, from: source, at: now) { Socket.abort(old) }
                 mesh_epoll_want(epoll, socket, Self.readable | Self.peerClosed | Self.edge, 0)
             }
         }
@@ -239,20 +239,20 @@ private struct AcceptorLoop {
             guard count == 1 else { continue }
             // Don't wait for more bytes, because the process that passed the socket has already seen the complete first handshake
             // message.
-            if judge(socket) == .passes { admit(socket) } else { Glibc.close(socket) }
+            if checkFirstFlight(socket) == .passes { admit(socket) } else { Glibc.close(socket) }
         }
     }
 
     /// Rechecks a waiting connection that has received bytes or was closed.
-    private mutating func look(at socket: Int32) {
-        switch judge(socket) {
+    private mutating func recheckConnection(at socket: Int32) {
+        switch checkFirstFlight(socket) {
         case .incomplete: break
         case .passes:
-            slots.leave(socket)
+            slots.remove(socket)
             mesh_epoll_want(epoll, socket, 0, 1)
             admit(socket)
         case .refused:
-            slots.leave(socket)
+            slots.remove(socket)
             refuse?(socket)
             Glibc.close(socket)
         }
@@ -260,14 +260,14 @@ private struct AcceptorLoop {
 
     /// Validates the connection's first handshake message without consuming it. Because the bytes stay unread, closing a refused
     /// connection sends a reset.
-    private mutating func judge(_ socket: Int32) -> FirstFlightGate.Verdict {
+    private mutating func checkFirstFlight(_ socket: Int32) -> FirstFlightGate.Verdict {
         let count = recv(socket, &flight, flight.count, Int32(MSG_PEEK))
         guard count > 0 else { return count < 0 && errno == EAGAIN ? .incomplete : .refused }
-        return flight.withUnsafeBytes { gate.judge(UnsafeRawBufferPointer(rebasing: $0[..<count])) }
+        return flight.withUnsafeBytes { gate.check(UnsafeRawBufferPointer(rebasing: $0[..<count])) }
     }
 
     mutating func close() {
-        for socket in slots.leaveAll() { Socket.abort(socket) }
+        for socket in slots.removeAllSilent() { Socket.abort(socket) }
         Glibc.close(epoll)
     }
 }

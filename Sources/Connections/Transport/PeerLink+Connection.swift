@@ -19,7 +19,7 @@ extension PeerLink {
         link.remaining = target.endpoints + target.relays
         link.dialledAt = MonotonicTime.current()
         link.eventLoop.assumeIsolated().execute {
-            if let local { link.connected(local, nil, .direct) } else { link.dialNext() }
+            if let local { link.handleConnected(local, nil, .direct) } else { link.dialNext() }
         }
         return link
     }
@@ -27,7 +27,7 @@ extension PeerLink {
     /// Starts a handshake as initiator over a connection that the callee has opened in response to a callback request.
     ///
     /// - Parameter socket: a non-blocking socket. The link takes ownership of it.
-    package static func begin(
+    package static func initiateOverCallback(
         id: LinkID, target: DialTarget, credential: Credential, over socket: Int32, on sockets: SocketEvents,
         delegate: any PeerLinkDelegate
     ) -> PeerLink {
@@ -57,8 +57,8 @@ extension PeerLink {
     private func adopt(_ descriptor: Int32) {
         let socket = LinkSocket(descriptor, sockets, user: self)
         self.socket = socket
-        socket.begin()
-        start()
+        socket.startWatching()
+        startHandshake()
     }
 
     // MARK: Dialling
@@ -70,20 +70,20 @@ extension PeerLink {
         guard let endpoint = remaining.first else {
             guard attempts == 0 else { return }
             if ending == nil { ending = (.unreachable, failure?.text ?? "the peer announces no endpoint") }
-            return conclude()
+            return finishClosing()
         }
         let isRelay = target.relays.contains(endpoint)
-        if isRelay, attempts > 0 || target.awaitsCall, let wait = waitForRelays(target) {
+        if isRelay, attempts > 0 || target.awaitsCall, let wait = remainingRelayDelay(target) {
             return dialLater(wait)
         }
         remaining.removeFirst()
         attempts += 1
-        DialledSocket.connect(to: endpoint, atMost: .seconds(5), sockets) { [self] outcome in
+        PendingConnect.connect(to: endpoint, atMost: .seconds(5), sockets) { [self] outcome in
             attempts -= 1
             switch outcome {
-            case .success(let socket): connected(socket, endpoint, isRelay ? .relayed : .direct)
+            case .success(let socket): handleConnected(socket, endpoint, isRelay ? .relayed : .direct)
             case .failure(let error):
-                note("\(endpoint): \(error)", of: endpoint, isRelay: isRelay)
+                recordDialError("\(endpoint): \(error)", of: endpoint, isRelay: isRelay)
                 dialNext()
             }
         }
@@ -91,7 +91,7 @@ extension PeerLink {
     }
 
     /// Returns the remaining delay before relays may be dialled, or nil if it has passed.
-    private func waitForRelays(_ target: DialTarget) -> TimeAmount? {
+    private func remainingRelayDelay(_ target: DialTarget) -> TimeAmount? {
         let now = MonotonicTime.current()
         let due = dialledAt + target.relayTimeout
         return now < due ? .nanoseconds(Int64((due - now).nanoseconds)) : nil
@@ -101,7 +101,7 @@ extension PeerLink {
         nextDial = eventLoop.assumeIsolated().scheduleTask(in: pause) { self.dialNext() }
     }
 
-    private func connected(_ socket: Int32, _ endpoint: Endpoint?, _ path: LinkPath) {
+    private func handleConnected(_ socket: Int32, _ endpoint: Endpoint?, _ path: LinkPath) {
         guard phase == .connecting else {
             if phase == .handshaking, let endpoint { remaining.append(endpoint) }
             Glibc.close(socket)
@@ -113,7 +113,7 @@ extension PeerLink {
 
     /// Records a dial error for display. Errors at the peer's own addresses take precedence over those at relays or loopback,
     /// because they are the most informative.
-    private func note(_ text: String, of endpoint: Endpoint, isRelay: Bool) {
+    private func recordDialError(_ text: String, of endpoint: Endpoint, isRelay: Bool) {
         let weight = endpoint.address.isLoopback ? 0 : isRelay ? 1 : 2
         if weight >= failure?.weight ?? 0 { failure = (weight, text) }
     }
@@ -121,7 +121,7 @@ extension PeerLink {
     /// The delay before the next endpoint is dialled if the previous one hasn't responded.
     private static let dialPause = TimeAmount.milliseconds(100)
 
-    func start() {
+    func startHandshake() {
         guard session == nil, phase == .connecting else { return }
         phase = .handshaking
         let now = Now.current()
@@ -130,12 +130,12 @@ extension PeerLink {
                 session = try Session(
                     dialling: target, credential: credential, ciphers: PeerLink.ciphers,
                     hybrid: PeerLink.hybrid,
-                    makeEphemeral: PeerLink.ephemeral, at: now)
+                    makeEphemeral: PeerLink.makeEphemeralKey, at: now)
             } catch { return fail(error) }
         } else if let credentials {
             session = Session(
                 accepting: credentials, ciphers: PeerLink.ciphers, hybrid: PeerLink.hybrid,
-                makeEphemeral: PeerLink.ephemeral, at: now)
+                makeEphemeral: PeerLink.makeEphemeralKey, at: now)
         }
         flush()
         armTimer()
@@ -147,15 +147,15 @@ extension PeerLink {
         HybridAgreement(library: { MLKEM.system }, makeSeed: SecretBytes.random(count:))
     }
 
-    private static func ephemeral() -> X25519KeyPair { X25519KeyPair(secret: .random()) }
+    private static func makeEphemeralKey() -> X25519KeyPair { X25519KeyPair(secret: .random()) }
 
     /// Handles a lost connection. A failed dial or handshake continues with the next endpoint if there is one; otherwise the link
     /// closes.
-    private func attemptFailed(_ reason: CloseReason, _ detail: String) {
+    private func handleAttemptFailure(_ reason: CloseReason, _ detail: String) {
         guard phase != .closed else { return }
         if ending == nil { ending = (reason, detail) }
         guard phase == .connecting || phase == .handshaking, target != nil, !remaining.isEmpty || attempts > 0
-        else { return conclude() }
+        else { return finishClosing() }
         ending = nil
         session = nil
         phase = .connecting
@@ -167,11 +167,11 @@ extension PeerLink {
 
     /// Closes the link because of a fatal session error.
     func fail(_ error: SessionError) {
-        end(error.closeReason, "\(error)")
+        terminate(error.closeReason, "\(error)")
     }
 
     /// Closes the link because of a problem with the peer or the connection. Nothing more is read.
-    func end(_ reason: CloseReason, _ detail: String) {
+    func terminate(_ reason: CloseReason, _ detail: String) {
         guard phase != .closing, phase != .closed else { return }
         if ending == nil { ending = (reason, detail) }
         var hasFarewell = false
@@ -186,21 +186,21 @@ extension PeerLink {
         shutDown(socket, afterGoodbye: hasFarewell)
     }
 
-    func connectionLost(_ detail: String) {
+    func handleConnectionLoss(_ detail: String) {
         let known = ending
         if phase == .established {
             phase = .closing
             resetStreams(known?.reason ?? .sessionLost)
         }
-        attemptFailed(known?.reason ?? .sessionLost, known?.detail ?? detail)
+        handleAttemptFailure(known?.reason ?? .sessionLost, known?.detail ?? detail)
     }
 
     /// Closes the socket. After a goodbye record, the close is delayed so that the peer can read the record, because unread input
     /// would otherwise turn the close into a reset that overtakes it.
     func shutDown(_ socket: LinkSocket, afterGoodbye: Bool) {
         guard afterGoodbye else { return socket.close() }
-        sockets.later(.seconds(1)) { socket.close() }
-        socket.finish()
+        sockets.schedule(.seconds(1)) { socket.close() }
+        socket.shutDownWriting()
     }
 
     func resetStreams(_ reason: CloseReason) {
@@ -211,11 +211,11 @@ extension PeerLink {
             stream.isGone = true
             stream.end.receiveReset(reason)
         }
-        for id in Array(borrowed.keys) { closeBorrowed(for: id) }
+        for id in Array(borrowed.keys) { closePassedSocket(for: id) }
     }
 
     /// Marks the link as closed and notifies the delegate. Later calls do nothing.
-    func conclude() {
+    func finishClosing() {
         guard phase != .closed else { return }
         phase = .closed
         timer?.cancel()
@@ -253,7 +253,7 @@ extension PeerLink {
         timerDeadline = nil
         guard session != nil, phase == .handshaking || phase == .established else { return }
         do throws(SessionError) {
-            try session?.passTime(at: Now.current())
+            try session?.handleTimers(at: Now.current())
             scheduleFlushIfPending()
             armTimer()
         } catch { fail(error) }

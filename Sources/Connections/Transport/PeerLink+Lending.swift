@@ -18,19 +18,19 @@ import SidecarProtocol
 
 extension PeerLink {
     /// Whether socket descriptors can be passed to the peer: the link is a local Unix socket, and the peer has descriptors to spare.
-    package var lendsSockets: Bool { socket?.isLocal == true && isPeerBorrowing }
+    package var canPassSockets: Bool { socket?.isLocal == true && isPeerBorrowing }
 
     /// Passes the peer a duplicate of the stream's connected socket, so that the peer copies its bytes directly. The caller keeps
     /// its own descriptor.
-    package func lend(_ descriptor: Int32, on id: StreamID) {
+    package func passSocket(_ descriptor: Int32, on id: StreamID) {
         session?.send(.socket(id))
-        socket?.lend(descriptor)
+        socket?.queueDescriptor(descriptor)
         scheduleFlush()
     }
 
-    func borrow(for id: StreamID) {
-        guard let descriptor = socket?.borrow() else {
-            return end(.protocolError, "an announced socket was not received")
+    func receivePassedSocket(for id: StreamID) {
+        guard let descriptor = socket?.takeReceivedDescriptor() else {
+            return terminate(.protocolError, "an announced socket was not received")
         }
         if let stream = streams[id] {
             stream.end.receiveSocket(descriptor)
@@ -41,7 +41,7 @@ extension PeerLink {
         }
     }
 
-    func closeBorrowed(for id: StreamID) {
+    func closePassedSocket(for id: StreamID) {
         if let descriptor = borrowed.removeValue(forKey: id) { Glibc.close(descriptor) }
     }
 }

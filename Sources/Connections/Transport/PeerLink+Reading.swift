@@ -13,56 +13,56 @@ extension PeerLink: LinkSocketHandler {
         currentRead = now.monotonic
         plaintext.clear(minimumCapacity: input.readableBytes + partial.readableBytes)
         do throws(SessionError) {
-            try openRecords(&input, at: now)
-            handOut()
+            try decryptRecords(&input, at: now)
+            dispatch()
         } catch {
-            handOut()
+            dispatch()
             fail(error)
         }
         currentRead = nil
         scheduleFlushIfPending()
     }
 
-    func socketHasRoom() { if hasWaiting { scheduleFlush() } }
+    func socketHasRoom() { if hasQueuedOutput { scheduleFlush() } }
 
     func socketClosed(_ socket: LinkSocket, _ why: String) {
         guard self.socket === socket else { return }
         self.socket = nil
-        connectionLost(why)
+        handleConnectionLoss(why)
     }
 
     // MARK: Records
 
     /// Decrypts every complete record in `input` and parses its frames. The frames are dispatched only later, because an
     /// outstanding slice of `plaintext` would make the next write copy the whole buffer.
-    private func openRecords(_ input: inout ByteBuffer, at now: Now) throws(SessionError) {
+    private func decryptRecords(_ input: inout ByteBuffer, at now: Now) throws(SessionError) {
         while input.readableBytes > 0 {
             if partial.readableBytes == 0 {
-                guard let count = try unitByteCount(input), count <= input.readableBytes else {
+                guard let count = try nextRecordByteCount(input), count <= input.readableBytes else {
                     partial.writeBuffer(&input)
                     return
                 }
-                try open(input, count, at: now)
+                try decryptRecord(input, count, at: now)
                 input.moveReaderIndex(forwardBy: count)
             } else {
-                let count = try unitByteCount(partial)
+                let count = try nextRecordByteCount(partial)
                 let wanted = (count ?? partial.readableBytes + 1) - partial.readableBytes
                 if let part = input.readSlice(length: min(wanted, input.readableBytes)) {
                     partial.writeImmutableBuffer(part)
                 }
-                guard let count = try unitByteCount(partial), count <= partial.readableBytes else {
+                guard let count = try nextRecordByteCount(partial), count <= partial.readableBytes else {
                     continue
                 }
-                try open(partial, count, at: now)
+                try decryptRecord(partial, count, at: now)
                 partial.clear()
             }
         }
     }
 
-    private func unitByteCount(_ bytes: ByteBuffer) throws(SessionError) -> Int? {
+    private func nextRecordByteCount(_ bytes: ByteBuffer) throws(SessionError) -> Int? {
         var failure: SessionError?
         let count = bytes.withUnsafeReadableBytes { bytes -> Int? in
-            do throws(SessionError) { return try session?.unitByteCount(bytes) } catch {
+            do throws(SessionError) { return try session?.nextMessageByteCount(bytes) } catch {
                 failure = error
                 return nil
             }
@@ -71,7 +71,7 @@ extension PeerLink: LinkSocketHandler {
         return count
     }
 
-    private func open(_ bytes: ByteBuffer, _ count: Int, at now: Now) throws(SessionError) {
+    private func decryptRecord(_ bytes: ByteBuffer, _ count: Int, at now: Now) throws(SessionError) {
         let base = plaintext.writerIndex
         var failure: SessionError?
         plaintext.writeWithUnsafeMutableBytes(minimumWritableBytes: count) { out in
@@ -106,12 +106,12 @@ extension PeerLink: LinkSocketHandler {
 
     // MARK: Frames
 
-    private func handOut() {
+    private func dispatch() {
         var events: [(event: SessionEvent, base: Int)] = []
         swap(&events, &self.events)
         for index in events.indices {
             guard phase == .handshaking || phase == .established else { break }
-            handOut(events[index].event, from: events[index].base)
+            dispatch(events[index].event, from: events[index].base)
         }
         events.removeAll(keepingCapacity: events.capacity <= 256)
         swap(&events, &self.events)
@@ -122,28 +122,28 @@ extension PeerLink: LinkSocketHandler {
         touched.removeAll(keepingCapacity: touched.capacity <= 256)
     }
 
-    private func handOut(_ event: SessionEvent, from base: Int) {
+    private func dispatch(_ event: SessionEvent, from base: Int) {
         switch event {
         case .data(let id, let range):
             // Check the stream again, because handling an earlier event may have closed it or revoked its permit.
             guard let stream = streams[id], stream.permit.isValid,
                 let payload = plaintext.getSlice(at: base + range.lowerBound, length: range.count)
             else { return }
-            touch(stream)
+            markForFlush(stream)
             stream.end.receive(payload)
         case .datagram(let id, let range):
             guard let stream = streams[id], stream.permit.isValid,
                 let payload = plaintext.getSlice(at: base + range.lowerBound, length: range.count)
             else { return }
-            touch(stream)
+            markForFlush(stream)
             stream.end.receiveDatagram(payload)
         case .end(let id):
-            streams[id]?.end.receiveEnd()
-            forgetIfEnded(id)
-        case .credit(let id): creditCame(id)
-        case .cut(let id, let reason): lost(id, reason)
-        case .control(let frame): handOut(frame)
-        case .answered(let number): pings.removeValue(forKey: number)?.answered(at: readTime)
+            streams[id]?.end.receiveEndOfStream()
+            removeStreamIfClosed(id)
+        case .credit(let id): handleCredit(id)
+        case .cut(let id, let reason): handleStreamReset(id, reason)
+        case .control(let frame): dispatch(frame)
+        case .answered(let number): pings.removeValue(forKey: number)?.complete(at: readTime)
         case .established(let peer):
             phase = .established
             self.peer = peer
@@ -154,15 +154,15 @@ extension PeerLink: LinkSocketHandler {
         }
     }
 
-    private func handOut(_ frame: ControlFrame) {
+    private func dispatch(_ frame: ControlFrame) {
         switch frame {
         case .open(let stream, let open): delegate?.link(self, opened: stream, open)
-        case .reset(let stream, let reason): lost(stream, reason)
+        case .reset(let stream, let reason): handleStreamReset(stream, reason)
         case .goodbye(let reason):
             delegate?.link(self, received: frame)
-            end(reason, "the peer closed the session")
-        case .port(let stream, let port): streams[stream]?.end.datagramsFollow(ofPort: port)
-        case .socket(let stream): borrow(for: stream)
+            terminate(reason, "the peer closed the session")
+        case .port(let stream, let port): streams[stream]?.end.setDatagramPort(ofPort: port)
+        case .socket(let stream): receivePassedSocket(for: stream)
         case .borrows(let hasRoom): isPeerBorrowing = hasRoom
         case .account(let stream, let account): streams[stream]?.end.receiveAccount(account)
         case .finishesStreams: finishesStreams = true
@@ -174,15 +174,15 @@ extension PeerLink: LinkSocketHandler {
         }
     }
 
-    private func lost(_ id: StreamID, _ reason: CloseReason) {
+    private func handleStreamReset(_ id: StreamID, _ reason: CloseReason) {
         let stream = streams.removeValue(forKey: id)
         stream?.isGone = true
-        closeBorrowed(for: id)
+        closePassedSocket(for: id)
         delegate?.link(self, received: .reset(id, reason))
         stream?.end.receiveReset(reason)
     }
 
-    private func touch(_ stream: LinkStream) {
+    private func markForFlush(_ stream: LinkStream) {
         guard !stream.isTouched else { return }
         stream.isTouched = true
         touched.append(stream)

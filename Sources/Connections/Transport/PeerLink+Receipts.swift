@@ -6,7 +6,7 @@ import SidecarProtocol
 import SystemIO
 
 /// The byte offsets in a link's output that are needed to tell how much the peer has received.
-struct LinkReceipts {
+struct DeliveryOffsets {
     /// Whether the next write carries stream data, and whether it carries a signal: a datagram or the end of a stream.
     var hasUnwrittenData = false
     var hasUnwrittenSignal = false
@@ -18,7 +18,7 @@ struct LinkReceipts {
     var confirmed = 0
     var isConfirming = false
 
-    mutating func wrote(_ count: Int) {
+    mutating func recordWrite(_ count: Int) {
         written += count
         if hasUnwrittenData { dataEnd = written }
         if hasUnwrittenSignal { signalEnd = written }
@@ -37,7 +37,7 @@ extension PeerLink {
     /// Returns the sent traffic that the peer isn't yet known to have received, and requests a confirmation if there is any.
     ///
     /// - Returns: the outstanding bytes up to the last stream data, and whether an end of stream or a datagram is outstanding.
-    package func checkReceipts() -> (bytes: Int, hasSignal: Bool) {
+    package func checkUnconfirmedTraffic() -> (bytes: Int, hasSignal: Bool) {
         guard phase == .established, let socket else { return (0, false) }
         if receipts.hasUnwrittenData || receipts.hasUnwrittenSignal { flush() }
         let last: Int = max(receipts.dataEnd, receipts.signalEnd)

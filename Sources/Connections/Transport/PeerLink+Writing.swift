@@ -5,7 +5,7 @@ import SidecarProtocol
 
 extension PeerLink: TurnHandler {
     /// Sends the workload's payload on a stream. The bytes are always accepted, or discarded if the stream is closed. If the
-    /// result is false, the caller must stop reading from the local socket until `StreamEnd.becameSendable` is called.
+    /// result is false, the caller must stop reading from the local socket until `LocalStreamHandler.becameSendable` is called.
     package func write(_ bytes: ByteBuffer, on id: StreamID) -> Bool {
         guard bytes.readableBytes > 0, let stream = streams[id], !stream.wantsFinish else { return true }
         if stream.queue != nil {
@@ -24,17 +24,17 @@ extension PeerLink: TurnHandler {
             if rest.readableBytes == 0 {
                 guard isBackedUp else { return true }
                 stream.isBlocked = true
-                wait(stream)
+                enqueue(stream)
                 return false
             }
             // Queue the rest. If the stream has no flow-control credit, it resumes when a CREDIT frame arrives.
             stream.queue = rest
-            if (session?.sendCredit(on: id) ?? 0) > 0 { wait(stream) }
+            if (session?.sendCredit(on: id) ?? 0) > 0 { enqueue(stream) }
         } else {
             stream.queue = bytes
             // On a slow link the stream may jump the queue, but only once between two turns of the queued streams, which would
             // otherwise starve.
-            wait(stream, isFirst: pace.isSlow && stream.wentFirstAt != turnsInLine)
+            enqueue(stream, isFirst: pace.isSlow && stream.wentFirstAt != turnsInLine)
         }
         stream.isBlocked = true
         return false
@@ -52,7 +52,7 @@ extension PeerLink: TurnHandler {
                 tally.datagramsDropped &+= 1
             }
             stream.datagrams.append((bytes, port))
-            return wait(stream)
+            return enqueue(stream)
         }
         _ = sealDatagram(bytes, port, on: stream)
     }
@@ -60,7 +60,7 @@ extension PeerLink: TurnHandler {
     // MARK: Back-pressure
 
     /// Whether any streams or state messages are waiting for room in the output.
-    var hasWaiting: Bool { !waiting.isEmpty || !stateMessages.isEmpty }
+    var hasQueuedOutput: Bool { !waiting.isEmpty || !stateMessages.isEmpty }
 
     private var pace: LinkPace { socket?.pace ?? LinkPace() }
 
@@ -76,7 +76,7 @@ extension PeerLink: TurnHandler {
         isBackedUp || socket?.hasTurnQueued == true || output.readableBytes >= flushBytesMaximum
     }
 
-    func wait(_ stream: LinkStream, isFirst: Bool = false) {
+    func enqueue(_ stream: LinkStream, isFirst: Bool = false) {
         guard !stream.isWaiting else { return }
         stream.isWaiting = true
         stream.isFirst = isFirst
@@ -90,7 +90,7 @@ extension PeerLink: TurnHandler {
     }
 
     /// Lets the waiting streams send in round-robin order while the output has room.
-    func serveWaiting() {
+    func serveWaitingStreams() {
         guard !isServingWaiting else { return }
         isServingWaiting = true
         defer { isServingWaiting = false }
@@ -120,7 +120,7 @@ extension PeerLink: TurnHandler {
         }
         if !stream.isEmpty {
             guard stream.isDatagram || (session?.sendCredit(on: stream.id) ?? 0) > 0 else { return false }
-            wait(stream)
+            enqueue(stream)
             return true
         }
         finishIfEmpty(stream)
@@ -132,9 +132,9 @@ extension PeerLink: TurnHandler {
     }
 
     /// Resumes a blocked stream after the peer has granted it more flow-control credit.
-    func creditCame(_ id: StreamID) {
+    func handleCredit(_ id: StreamID) {
         guard let stream = streams[id], stream.isBlocked else { return }
-        wait(stream)
+        enqueue(stream)
     }
 
     func finishIfEmpty(_ stream: LinkStream) {
@@ -142,10 +142,10 @@ extension PeerLink: TurnHandler {
         session?.finish(stream.id)
         receipts.hasUnwrittenSignal = true
         scheduleFlush()
-        forgetIfEnded(stream.id)
+        removeStreamIfClosed(stream.id)
     }
 
-    func forgetIfEnded(_ id: StreamID) {
+    func removeStreamIfClosed(_ id: StreamID) {
         guard session?.isDatagram(id) == nil else { return }
         streams[id]?.isGone = true
         streams[id] = nil
@@ -156,15 +156,15 @@ extension PeerLink: TurnHandler {
     func send(state message: [UInt8]) {
         stateMessages.append(message)
         stateBytes += message.count
-        serveState()
+        sendQueuedStateMessages()
         guard stateBytes <= Limits.linkStateBytesMaximum else {
-            return end(.limit, "the peer stopped reading: \(stateBytes) bytes of state are queued")
+            return terminate(.limit, "the peer stopped reading: \(stateBytes) bytes of state are queued")
         }
         scheduleFlush()
     }
 
     /// Passes queued state store messages to the session while the output has room.
-    private func serveState() {
+    private func sendQueuedStateMessages() {
         while stateBytesGiven < flushBytesMaximum, !isOutputFull, phase == .established,
             let message = stateMessages.popFirst()
         {
@@ -181,7 +181,7 @@ extension PeerLink: TurnHandler {
     /// closed.
     private func seal(_ bytes: inout ByteBuffer, _ count: Int, on stream: LinkStream) -> Bool {
         let count = min(count, bytes.readableBytes)
-        let room = session?.room(forPayload: count) ?? 0
+        let room = session?.requiredCapacity(forPayload: count) ?? 0
         var outcome = SendOutcome.gone
         var failure: SessionError?
         output.writeWithUnsafeMutableBytes(minimumWritableBytes: room) { out in
@@ -200,7 +200,7 @@ extension PeerLink: TurnHandler {
             fail(failure)
             return false
         }
-        guard case .sent(let taken, _) = outcome else { return lost(stream, outcome) }
+        guard case .sent(let taken, _) = outcome else { return handleRefusedSend(stream, outcome) }
         bytes.moveReaderIndex(forwardBy: taken)
         receipts.hasUnwrittenData = true
         scheduleFlush()
@@ -212,7 +212,7 @@ extension PeerLink: TurnHandler {
             stream.statedPort = port
             session?.send(.port(stream.id, port))
         }
-        let room = session?.room(forPayload: bytes.readableBytes) ?? 0
+        let room = session?.requiredCapacity(forPayload: bytes.readableBytes) ?? 0
         var outcome = SendOutcome.gone
         var failure: SessionError?
         output.writeWithUnsafeMutableBytes(minimumWritableBytes: room) { out in
@@ -228,7 +228,7 @@ extension PeerLink: TurnHandler {
             fail(failure)
             return false
         }
-        guard case .sent = outcome else { return lost(stream, outcome) }
+        guard case .sent = outcome else { return handleRefusedSend(stream, outcome) }
         receipts.hasUnwrittenSignal = true
         scheduleFlush()
         return true
@@ -236,7 +236,7 @@ extension PeerLink: TurnHandler {
 
     /// Handles a send that the session refused because it no longer has the stream or has just closed it. Returns true if the
     /// stream is still usable.
-    private func lost(_ stream: LinkStream, _ outcome: SendOutcome) -> Bool {
+    private func handleRefusedSend(_ stream: LinkStream, _ outcome: SendOutcome) -> Bool {
         guard !stream.isGone else { return false }
         // An oversized datagram is the workload's error, so drop it and keep the stream open.
         if stream.isDatagram, outcome == .gone, session?.isDatagram(stream.id) != nil {
@@ -256,7 +256,7 @@ extension PeerLink: TurnHandler {
     func scheduleFlush() {
         guard !isFlushScheduled else { return }
         isFlushScheduled = true
-        sockets.atTurnsEnd(self)
+        sockets.scheduleAtEndOfTurn(self)
     }
 
     func scheduleFlushIfPending() {
@@ -265,11 +265,11 @@ extension PeerLink: TurnHandler {
 
     package func endTurn() {
         isFlushScheduled = false
-        serveState()
-        serveWaiting()
+        sendQueuedStateMessages()
+        serveWaitingStreams()
         flush()
         // The flush may have made room for waiting data.
-        if hasWaiting, !isOutputFull { scheduleFlush() }
+        if hasQueuedOutput, !isOutputFull { scheduleFlush() }
         armTimer()
     }
 
@@ -288,7 +288,7 @@ extension PeerLink: TurnHandler {
             }
             if let failure { return fail(failure) }
         }
-        receipts.wrote(output.readableBytes)
+        receipts.recordWrite(output.readableBytes)
         guard output.readableBytes > 0 else { return }
         hadTraffic = true
         tally.writes &+= 1
@@ -297,7 +297,7 @@ extension PeerLink: TurnHandler {
         output.clear()
         // Close the link if too much is unsent, because a peer that sends without reading would make our replies pile up.
         if socket.unsentByteCount > Limits.linkUnsentBytesMaximum {
-            end(.limit, "the peer stopped reading: \(socket.unsentByteCount) bytes are queued")
+            terminate(.limit, "the peer stopped reading: \(socket.unsentByteCount) bytes are queued")
         }
         scheduleTrim()
     }
@@ -310,17 +310,17 @@ extension PeerLink: TurnHandler {
                 > PeerLink.retainedBytes
         else { return }
         isTrimScheduled = true
-        eventLoop.assumeIsolated().scheduleTask(in: .seconds(1)) { self.trim() }
+        eventLoop.assumeIsolated().scheduleTask(in: .seconds(1)) { self.freeIdleBuffers() }
     }
 
     /// Frees large buffers, unless there has been traffic since the last check.
-    private func trim() {
+    private func freeIdleBuffers() {
         isTrimScheduled = false
         if !hadTraffic {
             if output.readableBytes == 0 { output = ByteBuffer() }
             if partial.readableBytes == 0 { partial = ByteBuffer() }
             plaintext = ByteBuffer()
-            sockets.trim()
+            sockets.freeBuffers()
         }
         hadTraffic = false
         scheduleTrim()

@@ -41,7 +41,7 @@ package protocol PeerLinkDelegate: AnyObject {
     func linkRenewed(_ link: PeerLink, _ peer: SessionPeer)
     /// Called when the peer opens a stream for a new flow. The stream's bytes are buffered until `attach`.
     func link(_ link: PeerLink, opened stream: StreamID, _ open: FlowOpen)
-    /// Called for all other control frames. A `reset` is reported before the stream's `StreamEnd` is notified, and also when this
+    /// Called for all other control frames. A `reset` is reported before the stream's `LocalStreamHandler` is notified, and also when this
     /// side had to close a stream because its permit was stale or a limit was reached.
     func link(_ link: PeerLink, received frame: ControlFrame)
     /// Called once, as the final callback, when the link has closed or couldn't be established. All streams have been reset by
@@ -54,32 +54,32 @@ extension PeerLinkDelegate {
 }
 
 /// The workload's side of a stream, which delivers the peer's data to a local socket.
-package protocol StreamEnd: AnyObject {
-    /// Receives authorized payload from the peer. Call `PeerLink.consumed` as the local socket accepts the bytes.
+package protocol LocalStreamHandler: AnyObject {
+    /// Receives authorized payload from the peer. Call `PeerLink.reportConsumed` as the local socket accepts the bytes.
     func receive(_ bytes: ByteBuffer)
     /// Called after all payload from one socket read has been delivered, so that it can be flushed. Optional for an
     /// implementation that flushes in `receive`.
     func receiveComplete()
     func receiveDatagram(_ bytes: ByteBuffer)
     /// Sets the port of the callee's workload that subsequent datagrams come from or go to. Optional for streams without datagrams.
-    func datagramsFollow(ofPort port: UInt16)
+    func setDatagramPort(ofPort port: UInt16)
     /// Receives the caller's connected socket, and takes ownership of it. Optional for an implementation that expects no socket.
     func receiveSocket(_ descriptor: Int32)
     /// Receives the outcome of a connection whose socket was passed to the peer. Optional for an implementation that passes none.
-    func receiveAccount(_ account: FlowAccount)
+    func receiveAccount(_ account: PassedSocketReport)
     /// Called when the peer has closed its sending direction.
-    func receiveEnd()
+    func receiveEndOfStream()
     /// Called when the stream has been reset.
     func receiveReset(_ reason: CloseReason)
     /// Called when the stream may send again after `PeerLink.write` returned false.
     func becameSendable()
 }
 
-extension StreamEnd {
+extension LocalStreamHandler {
     package func receiveComplete() {}
-    package func datagramsFollow(ofPort port: UInt16) {}
+    package func setDatagramPort(ofPort port: UInt16) {}
     package func receiveSocket(_ descriptor: Int32) { Glibc.close(descriptor) }
-    package func receiveAccount(_ account: FlowAccount) {}
+    package func receiveAccount(_ account: PassedSocketReport) {}
 }
 
 package final class PeerLink {
@@ -145,7 +145,7 @@ package final class PeerLink {
     var isPeerBorrowing = true
     /// Whether the peer finishes delivering a stream whose end it has received, even after this link closes.
     package internal(set) var finishesStreams = false
-    var receipts = LinkReceipts()
+    var receipts = DeliveryOffsets()
 
     /// The unanswered pings, by number.
     var pings: [UInt64: LinkPing] = [:]
@@ -186,7 +186,7 @@ package final class PeerLink {
     package var roundTrip: MonotonicTime.Duration? { session?.roundTrip }
 
     /// Whether the link loses packets, and the kernel has refused BBR for it.
-    package var lacksBBR: Bool { socket?.isBBRRefused == true }
+    package var isBBRUnavailable: Bool { socket?.isBBRRefused == true }
 
     /// Whether the session's keys were derived with ML-KEM in addition to X25519.
     package var isHybrid: Bool { session?.isHybrid == true }
@@ -203,7 +203,7 @@ package final class PeerLink {
     // MARK: Control
 
     /// Sends a control frame. Use `openStream` to open a stream. A `reset` frame also removes the stream, without notifying its
-    /// `StreamEnd`.
+    /// `LocalStreamHandler`.
     package func send(_ frame: ControlFrame) {
         guard phase == .established else { return }
         if case .reset(let stream, let reason) = frame { return reset(stream, reason) }
@@ -248,7 +248,7 @@ package final class PeerLink {
         if let socket {
             shutDown(socket, afterGoodbye: wasEstablished)
         } else {
-            eventLoop.assumeIsolated().execute { self.conclude() }
+            eventLoop.assumeIsolated().execute { self.finishClosing() }
         }
     }
 
@@ -257,7 +257,7 @@ package final class PeerLink {
     /// Opens a stream, on which data may be sent immediately. Returns nil if the session isn't established or has reached its
     /// stream limit.
     package func openStream(
-        _ open: FlowOpen, permit: FlowPermit, end: any StreamEnd
+        _ open: FlowOpen, permit: FlowPermit, end: any LocalStreamHandler
     ) -> StreamID? {
         guard phase == .established, let id = session?.open(open, permit: permit) else { return nil }
         streams[id] = LinkStream(
@@ -269,14 +269,14 @@ package final class PeerLink {
     }
 
     /// Makes `end` the receiver of the stream's data, replacing the one that opened the stream.
-    package func hand(_ id: StreamID, to end: any StreamEnd) {
+    package func transferStream(_ id: StreamID, to end: any LocalStreamHandler) {
         guard let stream = streams[id] else { return end.receiveReset(.sessionLost) }
         stream.end = end
     }
 
     /// Connects an inbound stream to its local socket, and delivers any buffered data during this call. If the stream has already
     /// closed, `end` is reset during this call.
-    package func attach(_ id: StreamID, permit: FlowPermit, end: any StreamEnd) {
+    package func attach(_ id: StreamID, permit: FlowPermit, end: any LocalStreamHandler) {
         guard phase == .established, let isDatagram = session?.isDatagram(id) else {
             return end.receiveReset(.sessionLost)
         }
@@ -289,9 +289,9 @@ package final class PeerLink {
         if !held.bytes.isEmpty { end.receive(ByteBuffer(bytes: held.bytes)) }
         for datagram in held.datagrams { end.receiveDatagram(ByteBuffer(bytes: datagram)) }
         if let descriptor = borrowed.removeValue(forKey: id) { end.receiveSocket(descriptor) }
-        if held.hasEnded { end.receiveEnd() }
+        if held.hasEnded { end.receiveEndOfStream() }
         end.receiveComplete()
-        forgetIfEnded(id)
+        removeStreamIfClosed(id)
     }
 
     /// Closes the stream's sending direction after the data already written.
@@ -304,18 +304,18 @@ package final class PeerLink {
         finishIfEmpty(stream)
     }
 
-    /// Resets the stream immediately. Its `StreamEnd` receives no further calls.
+    /// Resets the stream immediately. Its `LocalStreamHandler` receives no further calls.
     package func reset(_ id: StreamID, _ reason: CloseReason) {
         streams[id]?.isGone = true
         streams[id] = nil
-        closeBorrowed(for: id)
+        closePassedSocket(for: id)
         session?.reset(id, reason)
         scheduleFlush()
     }
 
     /// Reports that the local socket has accepted `count` of the stream's received bytes.
-    package func consumed(_ count: Int, on id: StreamID) {
-        session?.consumed(count, on: id, at: readTime)
+    package func reportConsumed(_ count: Int, on id: StreamID) {
+        session?.recordConsumed(count, on: id, at: readTime)
         scheduleFlushIfPending()
     }
 
@@ -328,14 +328,14 @@ struct LinkPing {
     let sent: MonotonicTime
     let answered: (MonotonicTime.Duration?) -> Void
 
-    func answered(at now: MonotonicTime) { answered(now - sent) }
+    func complete(at now: MonotonicTime) { answered(now - sent) }
 }
 
 /// A stream of a link, with the data that it has yet to send.
 final class LinkStream {
     let id: StreamID
     let permit: FlowPermit
-    var end: any StreamEnd
+    var end: any LocalStreamHandler
     let isDatagram: Bool
     /// The bytes that are waiting for flow-control credit or for room in the output.
     var queue: ByteBuffer?
@@ -354,7 +354,7 @@ final class LinkStream {
     var isTouched = false
     var isGone = false
 
-    init(id: StreamID, permit: FlowPermit, end: any StreamEnd, isDatagram: Bool) {
+    init(id: StreamID, permit: FlowPermit, end: any LocalStreamHandler, isDatagram: Bool) {
         self.id = id
         self.permit = permit
         self.end = end

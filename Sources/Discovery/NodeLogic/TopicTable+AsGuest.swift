@@ -46,7 +46,7 @@ extension TopicTable {
     /// Sends this guest's list of running instances to its host, because workloads that only make calls have no announcements.
     func tellInstances(effects: inout [Effect]) {
         guard isGuest else { return }
-        let instances: [KnownGuest.Instance] = KnownGuest.Instance.fitting(
+        let instances: [KnownGuest.Instance] = KnownGuest.Instance.prefixFittingMessage(
             registrations.values.compactMap { KnownGuest.Instance(of: $0.chain) })
         for link in sortedNeighbours where neighbours[link]?.hasAccepted == true {
             effects.append(.tell(link, .guest(.runs(instances))))

@@ -17,7 +17,7 @@ extension TopicTable {
     /// Updates a guest's instances. The guest is listed once it has stated its version.
     mutating func list(_ instances: [KnownGuest.Instance], of link: Neighbour, effects: inout [Effect]) {
         guard let guest = guests.links[link]?.guest else { return }
-        guests.links[link]?.guest.instances = KnownGuest.Instance.fitting(
+        guests.links[link]?.guest.instances = KnownGuest.Instance.prefixFittingMessage(
             instances.filter { instance in guest.names.contains { $0.matches(instance.workload) } })
         if !guest.version.isEmpty { list(link, effects: &effects) }
     }

@@ -142,7 +142,7 @@ extension TopicTable {
         guard let known = guests.links[link]?.topics, known != topics else { return }
         guests.links[link]?.topics = topics
         func isNew(_ topic: TopicID) -> Bool { topics.contains(topic) && !known.contains(topic) }
-        for burial in store?.burials ?? [] where burial.topics.contains(where: isNew) {
+        for burial in store?.storedTombstones ?? [] where burial.topics.contains(where: isNew) {
             tell(link, burial, effects: &effects)
         }
         for topic in store?.topics ?? [] where isNew(topic) && topic != store?.hostsTopic {
@@ -192,7 +192,7 @@ extension TopicTable {
                 guard let tombstone = try? Tombstone(canonical: bytes),
                     isOwn(tombstone.certificateHash, of: link.guest),
                     store?.entries(of: tombstone.instance).contains(where: {
-                        tombstone.buries($0.announcement)
+                        tombstone.cancels($0.announcement)
                     }) == true
                 else { continue }
                 bury(bytes, from: nil, at: now, effects: &effects)

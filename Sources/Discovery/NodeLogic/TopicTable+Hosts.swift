@@ -13,7 +13,7 @@ extension TopicTable {
     ) {
         guard !chain.issuer.isGuest else { return describeGuest(bytes, at: now, effects: &effects) }
         do throws(StoreRefusal) {
-            _ = try store?.admit(leaf: chain.leaf.encoded, issuer: chain.issuer.encoded, at: now)
+            _ = try store?.addChain(leaf: chain.leaf.encoded, issuer: chain.issuer.encoded, at: now)
         } catch {
             return effects.append(.log(.warning, "this host can't announce itself: \(error)"))
         }
@@ -30,7 +30,9 @@ extension TopicTable {
     /// Stores and forwards a LAN announcement if its signatures are valid. Invalid ones aren't logged, because unauthenticated
     /// peers can send them.
     mutating func discovered(_ lanAnnouncement: LANAnnouncement, at now: Now, effects: inout [Effect]) {
-        guard (try? store?.admit(leaf: lanAnnouncement.leaf, issuer: lanAnnouncement.issuer, at: now)) != nil,
+        guard
+            (try? store?.addChain(leaf: lanAnnouncement.leaf, issuer: lanAnnouncement.issuer, at: now))
+                != nil,
             case .stored(let announcement)? = store?.accept(lanAnnouncement.announcement, at: now)
         else { return }
         saw(announcement, at: now, effects: &effects)
@@ -98,7 +100,9 @@ extension TopicTable {
     /// Adds or updates a known host, unless its issuer is revoked. Returns whether the host is new or has changed.
     @discardableResult
     private mutating func saw(_ host: KnownHost, effects: inout [Effect]) -> Bool {
-        guard !revokedIssuers.contains(host.issuerKeyID), knownHosts?.saw(host) == true else { return false }
+        guard !revokedIssuers.contains(host.issuerKeyID), knownHosts?.recordSighting(host) == true else {
+            return false
+        }
         keepHosts(effects: &effects)
         return true
     }
@@ -113,7 +117,7 @@ extension TopicTable {
         guard let saved = try? KnownHosts(canonical: bytes), saved.domain == knownHosts?.domain else {
             return
         }
-        for host in saved.hosts.values { _ = knownHosts?.saw(host) }
+        for host in saved.hosts.values { _ = knownHosts?.recordSighting(host) }
     }
 
     /// The known hosts, for `mesh hosts` and for dialling those that aren't connected.
@@ -141,7 +145,7 @@ extension TopicTable {
 
     mutating func forgetRevokedHosts(effects: inout [Effect]) {
         let revoked = revokedIssuers
-        guard knownHosts?.forget(issuers: revoked) == true else { return }
+        guard knownHosts?.removeHosts(issuers: revoked) == true else { return }
         keepHosts(effects: &effects)
     }
 

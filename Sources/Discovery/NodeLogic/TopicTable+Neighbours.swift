@@ -40,7 +40,7 @@ extension TopicTable {
         let listeners = listeners(at: now.monotonic)
         // Send host announcements first, because the neighbour learns this host's topics from them.
         tellHosts(to: neighbour, at: now, effects: &effects)
-        for burial in store?.burials ?? [] { tell(neighbour, burial, effects: &effects) }
+        for burial in store?.storedTombstones ?? [] { tell(neighbour, burial, effects: &effects) }
         for entry in store?.allEntries ?? [] where now.monotonic < entry.expires {
             let topic = entry.announcement.topic
             guard topic != store?.hostsTopic, listeners.want(topic, at: host) else { continue }
@@ -72,9 +72,9 @@ extension TopicTable {
         switch message {
         case .certificate(let leaf, let issuer):
             do {
-                let chain = try store!.admit(leaf: leaf, issuer: issuer, at: now)
+                let chain = try store!.addChain(leaf: leaf, issuer: issuer, at: now)
                 hasChain(neighbour, chain.leaf.hash)
-                for (bytes, age) in store!.takeWaiting(for: chain.leaf.hash, at: now.monotonic) {
+                for (bytes, age) in store!.takePendingAnnouncements(for: chain.leaf.hash, at: now.monotonic) {
                     accept(bytes, age: age, from: neighbour, at: now, effects: &effects)
                 }
             } catch {
@@ -142,7 +142,7 @@ extension TopicTable {
                 throw StoreRefusal.announcement(error)
             }
             guard let chain = store?.chain(tombstone.certificateHash) else { return }
-            guard let burial = try store?.bury(bytes, chain: chain, at: now.monotonic) else {
+            guard let burial = try store?.applyTombstone(bytes, chain: chain, at: now.monotonic) else {
                 guard let neighbour else { return }
                 return repeated(
                     AnnouncementStore.updateID(of: bytes), from: neighbour, at: now, effects: &effects)

@@ -15,10 +15,10 @@ extension TopicTable {
     }
 
     /// The newest valid signed policy that this node holds.
-    package var signedPolicy: SignedPolicy? { policy?.store.leading }
+    package var signedPolicy: SignedPolicy? { policy?.store.highestValidPolicy }
 
     /// A policy that was signed concurrently with `signedPolicy`, if there is one.
-    package var rivalPolicy: SignedPolicy? { policy?.store.rival }
+    package var rivalPolicy: SignedPolicy? { policy?.store.firstConcurrentPolicy }
 
     /// All held policies, the newest first.
     package var signedPolicies: [SignedPolicy] { policy?.store.policies ?? [] }
@@ -27,7 +27,7 @@ extension TopicTable {
     package var replacedPolicies: [SignedPolicy] { policy?.store.replaced ?? [] }
 
     package mutating func recall(replacedPolicy bytes: [UInt8]) {
-        if let bundle { policy?.recall(replaced: bytes, bundle: bundle) }
+        if let bundle { policy?.restore(replaced: bytes, bundle: bundle) }
     }
 
     mutating func policyTrust(_ bundle: TrustBundle) {
@@ -35,13 +35,13 @@ extension TopicTable {
         if policy == nil || policy?.store.domain != bundle.id {
             policy = PolicyExchange(domain: bundle.id, keepsReplaced: true)
         }
-        policy?.trustChanged()
+        policy?.clearRejectedPolicies()
     }
 
     /// Restores a policy that an earlier node saved.
     mutating func savedPolicy(_ bytes: [UInt8], effects: inout [Effect]) {
         guard let bundle, policy != nil else { return }
-        follow(policy?.take(bytes, from: nil, bundle: bundle) ?? [], effects: &effects)
+        follow(policy?.receive(bytes, from: nil, bundle: bundle) ?? [], effects: &effects)
     }
 
     mutating func policyMessage(
@@ -72,11 +72,11 @@ extension TopicTable {
     }
 
     mutating func policyPeerLeft(_ peer: PolicyPeer, at now: MonotonicTime, effects: inout [Effect]) {
-        follow(policy?.left(peer, at: now) ?? [], effects: &effects)
+        follow(policy?.removePeer(peer, at: now) ?? [], effects: &effects)
     }
 
     mutating func policyDeadline(at now: MonotonicTime, effects: inout [Effect]) {
-        follow(policy?.deadline(at: now) ?? [], effects: &effects)
+        follow(policy?.handleDeadline(at: now) ?? [], effects: &effects)
     }
 
     /// Sends a new client the opening messages of the policy exchange: the policy heads (version summaries) and beacons.
@@ -97,8 +97,10 @@ extension TopicTable {
         switch message {
         case nil: return policy.store.heads.map { .policy(.head($0)) }
         case .policy(.request(let head, let offset))?:
-            return policy.answer(head, from: Int(offset), partBytes: Limits.policyPartBytesBetweenNodes)
-                .compactMap { if case .beacon = $0 { nil } else { NodeMessage.policy($0) } }
+            return policy.responseMessages(
+                head, from: Int(offset), partBytes: Limits.policyPartBytesBetweenNodes
+            )
+            .compactMap { if case .beacon = $0 { nil } else { NodeMessage.policy($0) } }
         default: return []
         }
     }

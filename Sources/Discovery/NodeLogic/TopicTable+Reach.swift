@@ -13,13 +13,13 @@ import SidecarProtocol
 
 extension TopicTable {
     /// Forwards a local sidecar's request to be called back by its callee.
-    mutating func call(_ route: CallRoute, from client: Client, effects: inout [Effect]) {
+    mutating func call(_ route: RoutedCallbackRequest, from client: Client, effects: inout [Effect]) {
         guard passedCalls.insert(route.number) else { return }
         effects.append(.awaits(client, route.number))
         pass(route, except: nil, effects: &effects)
     }
 
-    mutating func reached(_ message: ReachMessage, _ neighbour: Neighbour, effects: inout [Effect]) {
+    mutating func reached(_ message: ReachabilityMessage, _ neighbour: Neighbour, effects: inout [Effect]) {
         switch message {
         case .request(let route):
             if passedCalls.insert(route.number) { pass(route, except: neighbour, effects: &effects) }
@@ -37,10 +37,10 @@ extension TopicTable {
         }
     }
 
-    private func pass(_ route: CallRoute, except sender: Neighbour?, effects: inout [Effect]) {
+    private func pass(_ route: RoutedCallbackRequest, except sender: Neighbour?, effects: inout [Effect]) {
         if let client = registrations[route.callee]?.owner {
             let host = knownHosts?.hosts.values.first { $0.issuerKeyID == route.issuerKeyID }
-            let message = ReachMessage.requested(
+            let message = ReachabilityMessage.requested(
                 sealed: route.sealed, issuerKeyID: route.issuerKeyID, endpoints: host?.endpoints ?? [])
             return effects.append(.send(client, .reach(message)))
         }

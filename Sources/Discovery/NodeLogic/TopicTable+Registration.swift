@@ -78,7 +78,7 @@ extension TopicTable {
     ) throws(RegistrationRefusal) -> AnnouncementStore.Chain {
         do throws(StoreRefusal) {
             guard request.announcements.isEmpty else {
-                return try store!.admit(leaf: request.leaf, issuer: request.issuer, at: now)
+                return try store!.addChain(leaf: request.leaf, issuer: request.issuer, at: now)
             }
             if let known, known.leaf.encoded == request.leaf, known.isValid(at: now.wall) { return known }
             return try store!.verify(leaf: request.leaf, issuer: request.issuer, at: now)
@@ -139,7 +139,7 @@ extension TopicTable {
                     throw RegistrationRefusal.inconsistent(
                         "an announcement refers to a different certificate")
                 }
-                guard tombstone.buries(announcement) else {
+                guard tombstone.cancels(announcement) else {
                     throw RegistrationRefusal.inconsistent("the tombstone doesn't cover an announcement")
                 }
             } catch let refusal as RegistrationRefusal {
@@ -194,12 +194,12 @@ extension TopicTable {
         _ tombstone: [UInt8], chain: AnnouncementStore.Chain, at now: Now, effects: inout [Effect]
     ) -> Bool {
         do {
-            guard let burial = try store?.bury(tombstone, chain: chain, at: now.monotonic) else {
+            guard let burial = try store?.applyTombstone(tombstone, chain: chain, at: now.monotonic) else {
                 return true
             }
             let instance = burial.tombstone.instance
             if let memory = store?.memories[instance] {
-                effects.append(.persist(SavedMemory(instance, memory, at: now).encoded()))
+                effects.append(.persist(SavedInstanceRecord(instance, memory, at: now).encoded()))
             }
             tell(burial, effects: &effects)
             tellNeighbours(of: burial, except: nil, at: now, effects: &effects)

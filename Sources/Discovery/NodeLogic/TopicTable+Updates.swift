@@ -78,7 +78,7 @@ extension TopicTable {
         updates.note(id, subject) {
             (store?.allEntries ?? []).map {
                 ($0.id, .announcement($0.announcement.instance, $0.announcement.topic))
-            } + (store?.burials ?? []).map { ($0.id, .end($0.tombstone.instance)) }
+            } + (store?.storedTombstones ?? []).map { ($0.id, .end($0.tombstone.instance)) }
         }
     }
 
@@ -130,7 +130,7 @@ extension TopicTable {
 
     /// Sends a terminated instance's tombstone to a neighbour that still announces the instance, if the neighbour supports update ids.
     mutating func tellEnd(of instance: InstanceID, to neighbour: Neighbour, effects: inout [Effect]) {
-        guard updates.knowsIDs(neighbour), let burial = store?.burial(of: instance) else { return }
+        guard updates.knowsIDs(neighbour), let burial = store?.storedTombstone(of: instance) else { return }
         tell(neighbour, burial, effects: &effects)
     }
 
@@ -197,7 +197,7 @@ extension TopicTable {
         }
         let others = sums.indices.map { empty.contains($0) ? inventory.sums[$0] : sums[$0] }
         if let answer = inventory.answer(to: others) { effects.append(.tell(neighbour, .overlay(answer))) }
-        name((store?.burials ?? []).map(\.id), to: neighbour, effects: &effects)
+        name((store?.storedTombstones ?? []).map(\.id), to: neighbour, effects: &effects)
     }
 
     private mutating func compare(
@@ -278,7 +278,7 @@ extension TopicTable {
             tellEnd(of: instance, to: neighbour, effects: &effects)
             return false
         case .end(let instance)?:
-            guard let burial = store?.burial(of: instance) else { return false }
+            guard let burial = store?.storedTombstone(of: instance) else { return false }
             tell(neighbour, burial, effects: &effects)
             return burial.id == id
         case nil: return false

@@ -44,7 +44,7 @@ package struct TopicTable: Sendable {
         /// Sets the domain whose certificates are trusted. Sent before the first registration, and whenever the trust bundle changes.
         case trust(TrustBundle, DiscoveryKey)
         /// Restores the instance records that a previous node process saved. Sent after `trust`.
-        case saved([SavedMemory])
+        case saved([SavedInstanceRecord])
         /// Restores a saved signed policy. Sent after `trust`, and once for each policy if two conflict.
         case savedPolicy([UInt8])
         /// Events of a connection to another host's node: it was established and authenticated, delivered a message, or closed.
@@ -79,7 +79,7 @@ package struct TopicTable: Sendable {
 
     package enum Effect: Hashable, Sendable {
         case send(Client, NodeMessage)
-        /// Append this `SavedMemory` record to the state for the next node process. The write completes before any later `send`.
+        /// Append this `SavedInstanceRecord` record to the state for the next node process. The write completes before any later `send`.
         case persist([UInt8])
         /// Persist this signed policy. A second policy of the same epoch is stored alongside the first.
         case persistPolicy([UInt8])
@@ -113,14 +113,14 @@ package struct TopicTable: Sendable {
         /// Register the static key for which callers build their first handshake message to this client's instance.
         case answers(Client, TopicID, X25519PublicKey, of: InstanceID)
         /// Hand the incoming callback connection with this call number to this client.
-        case awaits(Client, CallNumber)
+        case awaits(Client, CallbackID)
         /// Relaying: the neighbour asks this node to relay calls to its callees, or reports whether it relays calls for this node.
         case relay(Neighbour, [RelayedCallee], isAll: Bool)
         case isRelay(Neighbour, Bool)
         /// Notify this client that a call to it is waiting at the neighbour's relay.
-        case fetch(Client, CallNumber, from: Neighbour)
+        case fetch(Client, CallbackID, from: Neighbour)
         /// Forward a call that is waiting at this neighbour's relay to an instance on another neighbour's host.
-        case passOn(CallNumber, to: InstanceID, from: Neighbour)
+        case passOn(CallbackID, to: InstanceID, from: Neighbour)
         /// Read the config file, and then answer this client.
         case reload(Client)
         /// Allow a host to join with this secret, and then answer this client. The duration is nil for a guest token.
@@ -200,7 +200,7 @@ package struct TopicTable: Sendable {
     var detours = Detours()
     /// The route to each instance: the neighbour from which its latest announcement came.
     var ways: [InstanceID: Neighbour] = [:]
-    var passedCalls = PassedCalls()
+    var passedCalls = RecentCallbackIDs()
     private var nextForgetting: MonotonicTime?
 
     /// - Parameter ownUserID: the user that runs the node. Only this user or root may stop it.
@@ -243,7 +243,7 @@ package struct TopicTable: Sendable {
         case .hostIsLinked(let name, let keyID, let isLinked):
             hostIsLinked(name, issuerKeyID: keyID, isLinked, at: now, effects: &effects)
         case .hostClock(let name, let keyID, let time):
-            knownHosts?.note(time, of: name, issuerKeyID: keyID, at: now.wall)
+            knownHosts?.recordClock(time, of: name, issuerKeyID: keyID, at: now.wall)
         case .hostIsSilent(let name): isSilent(name, at: now, effects: &effects)
         case .savedHosts(let bytes): savedHosts(bytes)
         case .reachable(let endpoints): reachable(at: endpoints, now.monotonic, effects: &effects)
@@ -338,7 +338,7 @@ package struct TopicTable: Sendable {
     /// Returns all records that the next node process needs, as a compacted replacement for the incrementally appended ones.
     package func savedMemories(at now: Now) -> [UInt8] {
         (store?.memories ?? [:]).flatMap { instance, memory in
-            memory.tombstone == nil ? [] : SavedMemory(instance, memory, at: now).encoded()
+            memory.tombstone == nil ? [] : SavedInstanceRecord(instance, memory, at: now).encoded()
         }
     }
 
@@ -357,10 +357,10 @@ package struct TopicTable: Sendable {
         updateDeadline(at: now, effects: &effects)
         absenceDeadline(at: now.monotonic, effects: &effects)
         guestDeadline(at: now, effects: &effects)
-        store?.expire(at: now.monotonic)
+        store?.removeExpiredAnnouncements(at: now.monotonic)
         reviewSize(at: now.monotonic)
         if now.monotonic >= nextForgetting ?? now.monotonic {
-            store?.forget(at: now)
+            store?.removeExpiredRecords(at: now)
             nextForgetting =
                 store?.memories.isEmpty == false ? now.monotonic + Limits.nodeForgettingDuration : nil
         }
@@ -377,7 +377,7 @@ package struct TopicTable: Sendable {
         // Forget the seen update ids, because updates that were rejected may be valid under the new bundle.
         updates.forgetSubjects()
         policyTrust(bundle)
-        if store?.follow(bundle, discoveryKey, at: now) == true { return }
+        if store?.updateTrustBundle(bundle, discoveryKey, at: now) == true { return }
         store = AnnouncementStore(
             bundle: bundle, discoveryKey: discoveryKey, capacity: capacity,
             memories: store?.memories ?? [:])

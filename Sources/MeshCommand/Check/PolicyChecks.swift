@@ -13,7 +13,7 @@ enum PolicyChecks {
         do throws(CommandError) {
             let held = try HeldPolicy.all(paths)
             let instances = try Instance.all(in: paths)
-            let standing = held.standing
+            let standing = held.validPolicies
             let own =
                 [PolicyChecks.held(standing.first)] + (standing.count > 1 ? [apart(standing)] : [])
                 + key(paths)

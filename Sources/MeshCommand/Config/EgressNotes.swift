@@ -36,7 +36,9 @@ enum EgressNotes {
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + 3_000
         return zip(hosts, answers).flatMap { host, answer in
             let addresses = answer?.wait(until: deadline) ?? []
-            return EgressPolicy.inwardLines(configuration, host: host, leadsTo: addresses).map { (host, $0) }
+            return EgressPolicy.internalAddressAdvice(configuration, host: host, leadsTo: addresses).map {
+                (host, $0)
+            }
         }
     }
 }

@@ -51,7 +51,7 @@ struct DrillCut: Command {
             case .failure(let why): throw failure(instance, "its sidecar " + why.description)
             }
         }
-        guard let figures = DrillFigures(drill.samples) else {
+        guard let figures = DrillStatistics(drill.samples) else {
             throw CommandError(
                 "the drill has no result: the sidecar reported no timings for closing its test flows",
                 fix: "see the sidecar's log")
@@ -98,7 +98,7 @@ struct DrillReport {
         Amount.milliseconds(microseconds: Int(nanoseconds / 1000))
     }
 
-    func text(_ figures: DrillFigures) -> String {
+    func text(_ figures: DrillStatistics) -> String {
         let verdict =
             isClean
             ? "no bytes moved at either end after a cut"
@@ -111,7 +111,7 @@ struct DrillReport {
     }
 
     /// Returns the results as a flat JSON object.
-    func json(_ figures: DrillFigures) -> JSON {
+    func json(_ figures: DrillStatistics) -> JSON {
         .object([
             "samples": .number(figures.samples),
             "p50_ms": .number(DrillReport.milliseconds(figures.p50)),

@@ -11,7 +11,7 @@ import Workloads
 /// A running instance at one end of a flow, with the inputs of its access decision.
 struct ExplainedEnd {
     var instance: String
-    var end: DecisionPreview.End
+    var end: DecisionPreview.SidecarInputs
 }
 
 struct Explanation {
@@ -45,14 +45,14 @@ struct Explanation {
         // Evaluate every instance, because any of them may make or receive the call. The first instance of the other end
         // represents all of that end's instances, because they share one identity.
         for own in callers {
-            let decision = DecisionPreview.caller(
+            let decision = DecisionPreview.callerDecision(
                 own.end, calls: callee, knownAs: callees.first?.end, port: port, at: now)
             findings.append(
                 Finding(
                     side: "caller", workload: caller.description, instance: own.instance, decision: decision))
         }
         for own in callees {
-            let decision = DecisionPreview.callee(
+            let decision = DecisionPreview.calleeDecision(
                 own.end, isCalledBy: caller, knownAs: callers.first?.end, port: port, at: now)
             findings.append(
                 Finding(
@@ -73,7 +73,7 @@ struct Explanation {
         findings.append(
             Finding(
                 side: "callee", workload: own.end.configuration.workload.description, instance: own.instance,
-                decision: DecisionPreview.entry(own.end, by: index, at: now)))
+                decision: DecisionPreview.outsideClientDecision(own.end, by: index, at: now)))
     }
 
     /// Adds the decision for a site. Its clients must be allowed at the site server's published port, and the server must be
@@ -82,10 +82,11 @@ struct Explanation {
         _ site: Site, entry index: Int, of own: ExplainedEnd, to callee: WorkloadName,
         knownAs theirs: ExplainedEnd?, _ port: ServicePort, at now: Now
     ) {
-        let entry: Decision = DecisionPreview.entry(own.end, by: index, at: now)
+        let entry: Decision = DecisionPreview.outsideClientDecision(own.end, by: index, at: now)
         let decision: Decision =
             entry.isAllowed
-            ? DecisionPreview.caller(own.end, calls: callee, knownAs: theirs?.end, port: port, at: now)
+            ? DecisionPreview.callerDecision(
+                own.end, calls: callee, knownAs: theirs?.end, port: port, at: now)
             : entry
         if !findings.contains(where: { $0.instance == own.instance && $0.decision == decision }) {
             findings.append(
@@ -110,7 +111,7 @@ struct Explanation {
         self.caller = caller.description
         destination = .outside(host: host, port)
         for own in callers {
-            let decision = DecisionPreview.egress(
+            let decision = DecisionPreview.egressDecision(
                 own.end.configuration, host: host, port: port.port, at: scope)
             findings.append(
                 Finding(
@@ -132,7 +133,7 @@ struct Explanation {
             ("subscriber", subscriber, subscribers, publisher, publishers),
         ] {
             for end in own {
-                let decision = DecisionPreview.channel(
+                let decision = DecisionPreview.channelDecision(
                     channel, end.end, isPublisher: side == "publisher", with: other,
                     knownAs: others.first?.end, at: now)
                 findings.append(
@@ -156,7 +157,7 @@ struct Explanation {
                 let served: ServicePort =
                     (peer.workload == .outsideClients && port.protocol == .tcp
                         ? configuration.httpPort(leadingTo: port.port) : nil) ?? port
-                let grant: RequestGrant = DecisionPreview.requests(
+                let grant: RequestGrant = DecisionPreview.allowedRequests(
                     callee.end, from: peer, isMarkedOutside: isOutside, port: served, at: Explain.now)
                 if let request {
                     let decision: Decision =
@@ -194,7 +195,7 @@ struct Explanation {
         _ policy: CompiledPolicy, from caller: WorkloadName, to callee: WorkloadName,
         _ port: ServicePort = ServicePort(6379, .tcp), channel: String? = nil
     ) {
-        let question = PolicyQuestion(
+        let question = PolicyQuery(
             from: PolicySubject(caller), to: PolicySubject(callee), port: port,
             channel: channel.map { .named(Array($0.utf8)) })
         let verdict = policy.verdict(question, at: PolicyTime(KeyFiles.now()))

@@ -35,7 +35,8 @@ struct OtherEnds {
             .filter { seen.insert($0.workload).inserted }
             .map {
                 ExplainedEnd(
-                    instance: ExplainedEnd.ended, end: DecisionPreview.End(configuration: $0, standing: nil))
+                    instance: ExplainedEnd.ended,
+                    end: DecisionPreview.SidecarInputs(configuration: $0, standing: nil))
             }
     }
 
@@ -59,7 +60,7 @@ extension ExplainedEnd {
 
     init?(told: JSON, _ policy: CompiledPolicy?) {
         guard
-            let end = DecisionPreview.End(
+            let end = DecisionPreview.SidecarInputs(
                 configuration: told["config"], status: told["status"],
                 subject: PolicySubjects.subject(told["leaf"]), policy: policy)
         else { return nil }

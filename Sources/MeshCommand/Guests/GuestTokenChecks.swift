@@ -70,7 +70,7 @@ struct GuestTokenChecks {
         let earlier: [KnownGuest] = users.filter(\.isOfEarlierRelease)
         let isManagerAtAddress: Bool =
             token.addresses.contains { !$0.isOfHost }
-            || review.entrances(of: token).contains { $0.name == token.manager }
+            || review.joinableHosts(of: token).contains { $0.name == token.manager }
         if !earlier.isEmpty, review.state(of: token) == .active,
             !bundle.roster.isActive(token.signer) || !isManagerAtAddress
                 || !hosts.contains(where: { $0.name == token.manager && $0.isHere })
@@ -88,7 +88,7 @@ struct GuestTokenChecks {
             return isHarmless ? .note("guests", text, fix: fix) : .bad("guests", text, fix: fix)
         }
         guard review.state(of: token) == .active else { return nil }
-        return dependency(of: token, subject, entrances: review.entrances(of: token), fix: fix)
+        return dependency(of: token, subject, entrances: review.joinableHosts(of: token), fix: fix)
     }
 
     private func dependency(

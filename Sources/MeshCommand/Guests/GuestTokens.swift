@@ -125,7 +125,9 @@ struct GuestTokens {
             let id: [UInt8] = token.secret.tokenID
             // Also accept a known token that doesn't match the trust bundle, because the bundle may have changed since the token
             // was created.
-            if try TrustFiles(paths).map({ token.names($0.bundle) }) != true, try !knownIDs().contains(id) {
+            if try TrustFiles(paths).map({ token.matchesBundle($0.bundle) }) != true,
+                try !knownIDs().contains(id)
+            {
                 throw CommandError(
                     "guest token \(SharedGuestToken.shortID(id)) doesn't match this domain",
                     fix: "cancel it on the host that created it")

@@ -128,7 +128,7 @@ struct HostsBackup: Command {
             + ["--directory", paths.state, "."]
     }
 
-    private static func label(_ paths: MeshPaths) throws(CommandError) -> BackupLabel {
+    private static func label(_ paths: MeshPaths) throws(CommandError) -> HostBackupHeader {
         guard let files = try TrustFiles(paths) else {
             throw CommandError(
                 "there is no trust domain in \(paths.trustDirectory) yet", fix: "there is nothing to back up")
@@ -141,7 +141,7 @@ struct HostsBackup: Command {
         }
         let own = (try? NodeQuery.hosts(paths))?.first(where: \.isOwn) ?? savedHost(issuer, paths)
         let file = paths.nodeConfigurationFile
-        return BackupLabel(
+        return HostBackupHeader(
             made: KeyFiles.now(),
             identity: TrustGrant(bundle: files.bundle, discoveryKey: key, issuer: issuer),
             endpoints: own?.endpoints ?? [],

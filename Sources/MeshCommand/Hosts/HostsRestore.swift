@@ -41,7 +41,7 @@ struct HostsRestore: Command {
                 "cannot decrypt \(file) with this passphrase",
                 fix: "try again; if the passphrase is correct, the file is damaged")
         }
-        guard let label = try? BackupLabel(canonical: first) else {
+        guard let label = try? HostBackupHeader(canonical: first) else {
             throw CommandError("\(file) was written by a later version", fix: "install that version of mesh")
         }
         try refuse(label, paths)
@@ -64,7 +64,7 @@ struct HostsRestore: Command {
         return report(label, notes, isLinked: isLinked)
     }
 
-    private func refuse(_ label: BackupLabel, _ paths: MeshPaths) throws(CommandError) {
+    private func refuse(_ label: HostBackupHeader, _ paths: MeshPaths) throws(CommandError) {
         guard try Instance.all(in: paths).isEmpty, try RunnerClient(paths) == nil,
             !DomainHosts.couldTakePart(paths)
         else {
@@ -135,7 +135,9 @@ struct HostsRestore: Command {
 
     /// Records a signed restoration time that is later than the backup and any earlier restoration in it, regardless of this
     /// machine's clock.
-    private static func noteRestoration(after label: BackupLabel, _ paths: MeshPaths) throws(CommandError) {
+    private static func noteRestoration(after label: HostBackupHeader, _ paths: MeshPaths)
+        throws(CommandError)
+    {
         let issuer = SigningKeyPair(seed: try KeyFiles.key(paths.issuerKeyFile))
         let former =
             OriginalHost.restoration(in: paths.restoredFile, of: issuer.publicKey)?.time ?? label.made
@@ -144,7 +146,7 @@ struct HostsRestore: Command {
     }
 
     /// Restores the node's config file. A listen address specific to the original machine is replaced by the wildcard address.
-    private static func writeNodeFile(_ label: BackupLabel, _ paths: MeshPaths) throws(CommandError)
+    private static func writeNodeFile(_ label: HostBackupHeader, _ paths: MeshPaths) throws(CommandError)
         -> [String]
     {
         guard !label.nodeFile.isEmpty else { return [] }
@@ -166,7 +168,7 @@ struct HostsRestore: Command {
         return old.advertise.isEmpty ? [] : ["check that advertise in \(file) is correct for this machine"]
     }
 
-    private func report(_ label: BackupLabel, _ notes: [String], isLinked: Bool) -> CommandOutput {
+    private func report(_ label: HostBackupHeader, _ notes: [String], isLinked: Bool) -> CommandOutput {
         let made = WallTime.rfc3339(seconds: Int(label.made.seconds))
         let domain = label.identity.bundle.trustDomain
         let facts: JSON = .object([

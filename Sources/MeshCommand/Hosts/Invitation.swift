@@ -52,7 +52,7 @@ struct Invitation {
         }
         let secret = try Invitation.secret()
         let proof: [UInt8] = SHA256.hash(secret.proof)
-        let order: HostOrder =
+        let order: HostAdminRequest =
             isForGuests
             ? .inviteGuests(proof: proof, names: patterns, for: life)
             : .invite(proof: proof, names: patterns, for: life, hosts: hosts, manages: managers)
@@ -81,7 +81,8 @@ struct Invitation {
 
     /// Registers the invitation with the issuer. Returns the trust bundle that the issuer will give to joining hosts, whose hash
     /// goes into the join token.
-    private static func open(_ invitation: HostOrder, _ paths: MeshPaths) throws(CommandError) -> TrustBundle
+    private static func open(_ invitation: HostAdminRequest, _ paths: MeshPaths) throws(CommandError)
+        -> TrustBundle
     {
         var before = try TrustFiles(paths)?.bundle
         while true {

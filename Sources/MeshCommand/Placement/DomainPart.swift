@@ -73,5 +73,5 @@ enum DomainPart {
 }
 
 extension JoinToken {
-    func isOfSameDomain(_ current: TrustFiles?) -> Bool { current.map { names($0.bundle) } ?? false }
+    func isOfSameDomain(_ current: TrustFiles?) -> Bool { current.map { matchesBundle($0.bundle) } ?? false }
 }

@@ -87,7 +87,7 @@ struct PolicyChanges {
 
     /// Whether the policy allows the flow. A missing policy, or one in audit mode, denies nothing.
     private static func allows(
-        _ policy: CompiledPolicy?, _ question: PolicyQuestion, _ now: PolicyTime
+        _ policy: CompiledPolicy?, _ question: PolicyQuery, _ now: PolicyTime
     ) -> (Bool, rule: String?) {
         guard let policy else { return (true, nil) }
         let verdict = policy.verdict(question, at: now)
@@ -110,9 +110,9 @@ struct PolicyChanges {
     }
 
     /// Returns a policy query for each distinct caller, callee and port that both ends' configurations permit.
-    private func permitted(among configurations: [WorkloadConfiguration]) -> [PolicyQuestion] {
+    private func permitted(among configurations: [WorkloadConfiguration]) -> [PolicyQuery] {
         var seen: Set<String> = []
-        var permitted: [PolicyQuestion] = []
+        var permitted: [PolicyQuery] = []
         for caller in configurations {
             for callee in configurations {
                 for port in callee.serves where DecisionPreview.permits(caller, callee, port) {
@@ -121,7 +121,7 @@ struct PolicyChanges {
                     }
                     for own in subjects.subjects(of: caller.workload) {
                         permitted += subjects.subjects(of: callee.workload).map {
-                            PolicyQuestion.flow(from: own, to: $0, port, isInspected: callee.isHTTP(port))
+                            PolicyQuery.flow(from: own, to: $0, port, isInspected: callee.isHTTP(port))
                         }
                     }
                 }
@@ -131,13 +131,13 @@ struct PolicyChanges {
     }
 
     /// Returns a policy query for outside clients at each distinct published port.
-    private func entries(of configurations: [WorkloadConfiguration]) -> [PolicyQuestion] {
+    private func entries(of configurations: [WorkloadConfiguration]) -> [PolicyQuery] {
         var seen: Set<String> = []
         return configurations.flatMap { configuration in
             configuration.publish.filter { seen.insert("\(configuration.workload) \($0.spelling)").inserted }
                 .flatMap { publication in
                     subjects.subjects(of: configuration.workload).compactMap {
-                        PolicyQuestion.entry(publication, of: configuration, $0)
+                        PolicyQuery.outsideClients(publication, of: configuration, $0)
                     }
                 }
         }
@@ -159,19 +159,19 @@ struct PolicyChanges {
     }
 
     /// Returns the policy query for a live flow, or nil if the flow leaves the mesh.
-    private func question(of flow: Flow, at instance: Instance) -> PolicyQuestion? {
+    private func question(of flow: Flow, at instance: Instance) -> PolicyQuery? {
         guard let to = subjects.subject(of: flow.json["dst"]), let port = flow.port else { return nil }
         if let from = subjects.subject(of: flow.json["src"]) {
-            var question = PolicyQuestion.flow(
+            var question = PolicyQuery.flow(
                 from: from, to: to, port, isInspected: isInspected(port, of: to.workload))
             if flow.areChannels { question.channel = .any }
             return question
         }
         let outside: PolicySubject = .outside
-        var question = PolicyQuestion(from: outside, to: to, port: port)
+        var question = PolicyQuery(from: outside, to: to, port: port)
         question.isInspected = isInspected(port, of: to.workload)
         if let portRelay = try? WorkloadName(argument: instance.workload), portRelay != to.workload {
-            question.beside = [PolicyQuestion(from: outside, to: PolicySubject(portRelay), port: port)]
+            question.beside = [PolicyQuery(from: outside, to: PolicySubject(portRelay), port: port)]
         }
         return question
     }
@@ -183,12 +183,14 @@ extension DecisionPreview {
         _ caller: WorkloadConfiguration, _ callee: WorkloadConfiguration, _ port: ServicePort
     ) -> Bool {
         let now = Now(monotonic: MonotonicTime(nanoseconds: 0), wall: WallTime(seconds: 0))
-        let own = End(configuration: caller, standing: nil)
-        let other = End(configuration: callee, standing: nil)
-        return DecisionPreview.caller(own, calls: callee.workload, knownAs: nil, port: port, at: now)
+        let own = SidecarInputs(configuration: caller, standing: nil)
+        let other = SidecarInputs(configuration: callee, standing: nil)
+        return DecisionPreview.callerDecision(own, calls: callee.workload, knownAs: nil, port: port, at: now)
             .isAllowed
-            && DecisionPreview.callee(other, isCalledBy: caller.workload, knownAs: nil, port: port, at: now)
-                .isAllowed
+            && DecisionPreview.calleeDecision(
+                other, isCalledBy: caller.workload, knownAs: nil, port: port, at: now
+            )
+            .isAllowed
     }
 }
 

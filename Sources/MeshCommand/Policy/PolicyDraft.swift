@@ -22,7 +22,7 @@ struct PolicyDraft {
         key = try PolicyKey.installed(paths)
         held = try HeldPolicy.all(paths)
         document =
-            PolicyDocument.joined(held)
+            PolicyDocument.merged(held)
             ?? PolicyDocument(
                 trustDomain: key.bundle.id, epoch: 0, issuedAt: KeyFiles.now(), mode: .enforce,
                 unmatched: .configs)
@@ -55,8 +55,8 @@ struct PolicyDraft {
 
     func signed() throws(CommandError) -> SignedPolicy {
         var document = document
-        let isSame = former.map { document.hasRules(of: $0) } ?? false
-        document.follow(held, rulesSince: isSame ? nil : WallTime.current())
+        let isSame = former.map { document.hasSameRules(of: $0) } ?? false
+        document.becomeSuccessor(held, rulesSince: isSame ? nil : WallTime.current())
         do throws(PolicyError) {
             return try document.signed(by: key.key, certificate: key.certificate)
         } catch {
@@ -74,11 +74,11 @@ struct PolicyDraft {
 
     /// Notes about merging concurrently signed policies, of which only one's rules stay in force.
     private var joins: [String] {
-        let held = held.standing
+        let held = held.validPolicies
         guard held.count > 1 else { return [] }
         let joined = ["it replaces \(held.count) independently signed policies"]
-        guard let former = former ?? PolicyDocument.joined(held) else { return joined }
-        let lost = held.filter { !$0.document.hasRules(of: former) }
+        guard let former = former ?? PolicyDocument.merged(held) else { return joined }
+        let lost = held.filter { !$0.document.hasSameRules(of: former) }
         return joined
             + lost.map { policy in
                 let names = policy.document.allRules.map(\.name)

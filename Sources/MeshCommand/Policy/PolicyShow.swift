@@ -21,8 +21,8 @@ struct PolicyShow: Command {
     func answer() throws -> CommandOutput {
         let paths = options.directories.paths
         let all = try HeldPolicy.all(paths)
-        let held = all.standing
-        guard let policy = held.first, let document = PolicyDocument.joined(held) else {
+        let held = all.validPolicies
+        guard let policy = held.first, let document = PolicyDocument.merged(held) else {
             return CommandOutput(
                 text: options.json
                     ? "\(JSON.object(["epoch": .number(0), "hash": .null]))\n"

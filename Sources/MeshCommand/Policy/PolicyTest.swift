@@ -57,7 +57,7 @@ struct PolicyTest: Command {
         // Test every pair of instances, because a flow may be routed to an instance for which it is denied.
         for own in changes.subjects.subjects(of: caller) {
             for other in changes.subjects.subjects(of: callee) {
-                let question = PolicyQuestion.flow(
+                let question = PolicyQuery.flow(
                     from: own, to: other, port, isInspected: changes.isInspected(port, of: callee))
                 let verdict = policy.verdict(question, at: PolicyTime(KeyFiles.now()))
                 if verdict.isAllowed { allowed = verdict } else { denied = denied ?? verdict }

@@ -64,14 +64,14 @@ struct SplitReport {
     /// Returns a warning for each version that has a share but isn't running, and for each running version that has no share.
     func warning(of shares: [TrafficSplit.Share]) -> String {
         let place = VersionShares(TrafficSplit(name, shares, since: WallTime(seconds: 0)))
-        let taken = Set(running.compactMap { place.position(of: VersionPrefix(stated: $0)) })
+        let taken = Set(running.compactMap { place.shareIndex(of: VersionPrefix(stated: $0)) })
         let versions = running.sorted().joined(separator: ", ")
         let missing = shares.indices.filter { !taken.contains($0) && shares[$0].weight > 0 }.map {
             "mesh: no instance of \(name) with version \(shares[$0].version) is known here, so its share "
                 + "goes to the other versions; "
                 + (versions.isEmpty ? "no version is running" : "running versions: \(versions)")
         }
-        let idle = running.sorted().filter { place.position(of: VersionPrefix(stated: $0)) == nil }.map {
+        let idle = running.sorted().filter { place.shareIndex(of: VersionPrefix(stated: $0)) == nil }.map {
             "mesh: version \($0) of \(name) is running, but gets no flows"
         }
         return (missing + idle).map { Table.visible($0) + "\n" }.joined()
@@ -85,7 +85,7 @@ struct SplitReport {
         }
         let place = VersionShares(split)
         func seen(_ index: Int) -> Int {
-            let own = opened.filter { place.position(of: VersionPrefix(stated: $0.key)) == index }.values
+            let own = opened.filter { place.shareIndex(of: VersionPrefix(stated: $0.key)) == index }.values
             return max(own.reduce(0) { $0 + $1.atCaller }, own.reduce(0) { $0 + $1.atCallee })
         }
         let counts = split.shares.indices.map(seen)
@@ -103,7 +103,7 @@ struct SplitReport {
         }
         var table = Table(["VERSION", ">SHARE", ">SEEN", ">FLOWS", "LEFT OUT"])
         for index in split.shares.indices {
-            let why = leftOut.first { place.position(of: VersionPrefix(stated: $0.key)) == index }?.value
+            let why = leftOut.first { place.shareIndex(of: VersionPrefix(stated: $0.key)) == index }?.value
             table.add([
                 split.shares[index].version,
                 SplitGrammar.percent(Int(split.shares[index].weight), of: whole),

@@ -28,7 +28,7 @@ enum AdminRoute: String, CaseIterable {
     }
 
     /// Returns the 404 or 405 response for a request that matches no route.
-    static func refusal(of request: AdminRequest) -> AdminResponse {
+    static func errorResponse(of request: AdminRequest) -> AdminResponse {
         let other: String = request.method == .get ? "POST" : "GET"
         guard AdminRoute(rawValue: "\(other) \(request.path)") == nil else {
             return .text(405, "\(request.path) requires \(other)")

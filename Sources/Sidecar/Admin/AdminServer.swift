@@ -40,7 +40,7 @@ final class AdminServer {
     }
 
     func respond(to request: AdminRequest, _ answer: @escaping (AdminResponse) -> Void) {
-        guard let route = AdminRoute(request) else { return answer(AdminRoute.refusal(of: request)) }
+        guard let route = AdminRoute(request) else { return answer(AdminRoute.errorResponse(of: request)) }
         switch route {
         case .live: answer(.text(200, "live"))
         case .ready:
@@ -67,7 +67,7 @@ final class AdminServer {
             guard driver.isBeside else {
                 return answer(.text(409, "only a sidecar with --beside can be withdrawn"))
             }
-            driver.drainer.withdraw { answer(.text(200, "withdrawn")) }
+            driver.drainer.redirectCallers { answer(.text(200, "withdrawn")) }
         case .ping: pings.ping(request.body, answer)
         case .pingLarge: pings.pingLarge(request.body, answer)
         case .drill: drills.start(request.body, answer)
@@ -111,7 +111,7 @@ final class AdminServer {
 
     private func flowsResponse() -> AdminResponse {
         let now = Now.current()
-        let outside = driver.ports.portProxy?.look() ?? []
+        let outside = driver.ports.portProxy?.connectedClients() ?? []
         let live = driver.core.liveFlows(at: now) + outside.compactMap { driver.core.record(of: $0, at: now) }
         return .json { json in
             json.member("flows", array: live) { writer, record in
@@ -122,7 +122,7 @@ final class AdminServer {
 
     private func configurationResponse() -> AdminResponse {
         var configuration = driver.core.configuration
-        configuration.serves = driver.core.serves
+        configuration.serves = driver.core.servedPorts
         return .json { json in
             json.member("config_path", driver.launch.configurationPath)
             configuration.write(to: &json)
@@ -157,12 +157,12 @@ final class AdminServer {
         if let problem = driver.ports.reloadError(new) { return .text(409, problem) }
         let changed = old.liveKeysChanged(in: new)
         if !changed.isEmpty {
-            driver.feed(.configuration(new))
-            driver.channels.adapt()
+            driver.submit(.configuration(new))
+            driver.channels.applyConfiguration()
             driver.tap.warnIfEgressOverlapsMesh()
-            if new.records == .required { driver.recorder.writer.begin() }
+            if new.records == .required { driver.recorder.writer.openEagerly() }
             driver.recorder.configureSpans(for: driver.core.configuration)
-            RecordSweeper.note(new.rights, in: driver.paths)
+            RecordSweeper.saveRights(new.accessRules, in: driver.paths)
             driver.files.saveConfiguration(new)
             driver.logger.info("configuration reloaded: \(changed.joined(separator: ", "))")
             if new.isBeside {
@@ -178,7 +178,7 @@ final class AdminServer {
         guard let call = driver.core.configuration.calls.first(where: { $0.spelling == text }) else {
             return .text(404, "request body matches no entry in calls")
         }
-        driver.feed(.cutCalls(call.target, call.port))
+        driver.submit(.cutCalls(call.target, call.port))
         return .text(200, "cut")
     }
 
@@ -188,7 +188,7 @@ final class AdminServer {
         guard ["ready", "unready"].contains(word) else {
             return .text(400, "request body must be \"ready\" or \"unready\"")
         }
-        driver.feed(.readiness(word == "ready"))
+        driver.submit(.readiness(word == "ready"))
         return .text(200, word)
     }
 

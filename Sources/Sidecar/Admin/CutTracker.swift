@@ -22,14 +22,14 @@ final class CutTracker {
     }
 
     func observe(_ record: FlowRecord) {
-        guard record.event == .close, record.reason?.isAuthorization == true else { return }
+        guard record.event == .close, record.reason?.isLossOfAuthorization == true else { return }
         let now = MonotonicTime.current()
         // Remember cuts made by a peer: it may have received a newer policy first, so its cut may belong to the next policy change.
         if isHandlingReset {
             if recentCuts.count >= Limits.policyChangeFlowsMaximum { recentCuts.removeFirst() }
             recentCuts.append((record.flow, now))
         }
-        if policyChange?.causes(endAt: now) == true {
+        if policyChange?.isCauseOfClose(endAt: now) == true {
             policyChange?.add(record.flow, after: now - inputTime)
         }
     }
@@ -38,7 +38,7 @@ final class CutTracker {
     /// earlier.
     func startPolicyChange(_ head: PolicyHead) {
         var change = PolicyChange(head: head, at: inputTime)
-        for cut in recentCuts where change.causes(endAt: cut.time) {
+        for cut in recentCuts where change.isCauseOfClose(endAt: cut.time) {
             change.add(cut.flow, after: MonotonicTime.Duration(nanoseconds: 0))
         }
         // Clear the list, so that each cut is attributed to only one policy change, however soon the next follows.

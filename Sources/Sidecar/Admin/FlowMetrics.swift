@@ -71,7 +71,7 @@ struct FlowMetrics {
     /// The number of lookups that were denied because the name is in neither `calls` nor `egress`.
     private(set) var names: UInt64 = 0
 
-    mutating func count(_ record: FlowRecord) {
+    mutating func record(_ record: FlowRecord) {
         switch record.event {
         case .minute, .repeated: break
         case .denied: if record.port.port == 0 { names += 1 } else { denied += 1 }

@@ -55,7 +55,7 @@ struct IdentityHandler {
         json.member("next_renewal", next.rfc3339)
         json.member("renewals", driver.counters.renewals)
         json.member("renewal_failures", driver.counters.renewalFailures)
-        json.member("renewal_overdue", driver.core.isRenewalAlarming(at: now.wall))
+        json.member("renewal_overdue", driver.core.isRenewalOverdue(at: now.wall))
         json.member("renewal_problem", driver.core.renewalProblem)
     }
 

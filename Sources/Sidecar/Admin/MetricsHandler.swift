@@ -31,7 +31,7 @@ struct MetricsHandler {
             _ name: String, _ kind: MetricKind, _ help: String,
             _ value: (FlowMetrics.Totals) -> UInt64
         ) {
-            text.family(name, kind, help) { family in
+            text.addFamily(name, kind, help) { family in
                 for (key, totals) in series {
                     family.sample(
                         [
@@ -53,7 +53,7 @@ struct MetricsHandler {
     /// Uses Istio's metric names: requests count as received and responses as sent, on both sides.
     private static func writeIstio(_ series: Series, to text: inout MetricsText) {
         func family(_ name: String, _ help: String, _ value: (Bool, FlowMetrics.Totals) -> UInt64) {
-            text.family(name, .counter, help) { family in
+            text.addFamily(name, .counter, help) { family in
                 for (key, totals) in series {
                     family.sample(labels(of: key), value(key.direction == .outbound, totals))
                 }
@@ -85,32 +85,33 @@ struct MetricsHandler {
     }
 
     private func writeMesh(to text: inout MetricsText) {
-        text.single("mesh_ready", .gauge, "1 once the workload may run.", driver.stage == .ready ? 1 : 0)
-        text.single(
+        text.addSingleSample(
+            "mesh_ready", .gauge, "1 once the workload may run.", driver.stage == .ready ? 1 : 0)
+        text.addSingleSample(
             "mesh_handshakes_total", .counter, "Handshakes with peers that succeeded.",
             driver.counters.handshakes)
-        text.single(
+        text.addSingleSample(
             "mesh_handshakes_failed_total", .counter,
             "Failed handshakes from callers that knew this sidecar's key.",
             driver.counters.failedHandshakes)
         writeChannels(to: &text)
         writeInstances(to: &text)
-        text.single(
+        text.addSingleSample(
             "mesh_sessions", .gauge, "Sessions with peers, dials included.", driver.sessions.links.count)
-        text.single(
+        text.addSingleSample(
             "mesh_call_requests_refused_total", .counter,
             "Callback requests that were refused.", driver.core.refusedCalls)
-        text.single(
+        text.addSingleSample(
             "mesh_decision_epoch", .gauge, "Incremented whenever an authorization decision may change.",
             driver.core.decisionEpoch.number)
         writePolicyMetrics(to: &text)
         writeIdentity(to: &text)
         if let certificate = driver.identity.credentials?.current.certificate {
-            text.single(
+            text.addSingleSample(
                 "mesh_certificate_not_after_seconds", .gauge, "Certificate expiry, as Unix time.",
                 certificate.notAfter.seconds)
         }
-        text.single(
+        text.addSingleSample(
             "mesh_certificate_renewal_failures_total", .counter, "Failed certificate renewals.",
             driver.counters.renewalFailures)
         Self.writeReasons(
@@ -119,32 +120,33 @@ struct MetricsHandler {
         Self.writeReasons(
             "mesh_flows_refused_total", "Flows that never opened.", driver.recorder.metrics.refused, to: &text
         )
-        text.single("mesh_denied_total", .counter, "Ports that were denied.", driver.recorder.metrics.denied)
-        text.single(
+        text.addSingleSample(
+            "mesh_denied_total", .counter, "Ports that were denied.", driver.recorder.metrics.denied)
+        text.addSingleSample(
             "mesh_names_refused_total", .counter,
             "Name lookups refused because the name is in neither calls nor egress.",
             driver.recorder.metrics.names)
-        text.single(
+        text.addSingleSample(
             "mesh_connections_refused_total", .counter, "Connections refused at a limit.",
             driver.counters.refusedConnections)
     }
 
     private func writeRecords(to text: inout MetricsText) {
         let own = driver.recorder.writer.counts
-        text.single("mesh_records_written_total", .counter, "Records on disk.", own.written)
-        text.single(
+        text.addSingleSample("mesh_records_written_total", .counter, "Records on disk.", own.written)
+        text.addSingleSample(
             "mesh_records_lines_total", .counter, "Lines on disk: records, signatures and gaps.", own.lines)
-        text.single(
+        text.addSingleSample(
             "mesh_records_signatures_total", .counter, "Signatures over records.", own.signatures)
-        text.single(
+        text.addSingleSample(
             "mesh_records_gaps_total", .counter, "Gap markers written in place of lost records.",
             own.gaps)
-        text.single(
+        text.addSingleSample(
             "mesh_records_pressed", .gauge,
             "1 while records can't be written or the queue is nearly full; "
                 + "with records: required, no flow opens.",
             driver.core.isRecordingPressed ? 1 : 0)
-        text.family("mesh_queue_drops_total", .counter, "Entries dropped by a full queue or disk.") {
+        text.addFamily("mesh_queue_drops_total", .counter, "Entries dropped by a full queue or disk.") {
             family in
             family.sample([("queue", "records")], own.dropped)
             family.sample([("queue", "disk")], own.failed)
@@ -154,7 +156,7 @@ struct MetricsHandler {
             }
         }
         if let spans = driver.recorder.spans {
-            text.single(
+            text.addSingleSample(
                 "mesh_spans_sent_total", .counter, "Spans accepted by the collector.", spans.queue.sentCount)
         }
     }
@@ -162,7 +164,7 @@ struct MetricsHandler {
     private static func writeReasons(
         _ name: String, _ help: String, _ counts: [CloseReason: UInt64], to text: inout MetricsText
     ) {
-        text.family(name, .counter, help) { family in
+        text.addFamily(name, .counter, help) { family in
             for (reason, count) in counts.sorted(by: { $0.key.rawValue < $1.key.rawValue }) {
                 family.sample([("reason", reason.name)], count)
             }
@@ -185,7 +187,7 @@ struct MetricsHandler {
 
     private func writeState(to text: inout MetricsText) {
         guard let state = driver.replica.state else { return }
-        text.single(
+        text.addSingleSample(
             "mesh_state_restarts_total", .counter, "Exits of the state process since this sidecar started.",
             state.restarts)
         Self.writeUsage(of: state.processID, prefix: "mesh_state", title: "the state's process", to: &text)
@@ -194,14 +196,14 @@ struct MetricsHandler {
     private func writeHTTP(to text: inout MetricsText) {
         guard let http = driver.http else { return }
         http.ports?.metrics.write(to: &text)
-        text.single(
+        text.addSingleSample(
             "mesh_http_retries_total", .counter, "Requests that this caller has sent a second time.",
             http.retries)
-        text.single(
+        text.addSingleSample(
             "mesh_http_queue_timeouts_total", .counter,
             "HTTP/2 requests that have waited too long for the program.",
             http.expiredCount)
-        text.single(
+        text.addSingleSample(
             "mesh_http_restarts_total", .counter, "Exits of the HTTP process since this sidecar started.",
             http.restarts)
         Self.writeUsage(of: http.processID, prefix: "mesh_http", title: "the HTTP process", to: &text)
@@ -214,9 +216,9 @@ struct MetricsHandler {
         guard let process, let resident = Self.residentBytes(of: String(process)),
             clock_getcpuclockid(process, &clock) == 0
         else { return }
-        text.single(
+        text.addSingleSample(
             prefix + "_resident_memory_bytes", .gauge, "Resident memory of \(title).", resident)
-        text.family(prefix + "_cpu_seconds_total", .counter, "CPU time used by \(title).") {
+        text.addFamily(prefix + "_cpu_seconds_total", .counter, "CPU time used by \(title).") {
             $0.sample([], seconds: Self.seconds(of: clock))
         }
     }
@@ -224,24 +226,24 @@ struct MetricsHandler {
     private func writeProcess(to text: inout MetricsText) {
         writeState(to: &text)
         if let resident = Self.residentBytes(of: "self") {
-            text.single("process_resident_memory_bytes", .gauge, "Resident memory.", resident)
+            text.addSingleSample("process_resident_memory_bytes", .gauge, "Resident memory.", resident)
         }
         let secrets = SecretMemory.pages
-        text.family("mesh_secret_memory_bytes", .gauge, "Key memory, by whether it is locked.") {
+        text.addFamily("mesh_secret_memory_bytes", .gauge, "Key memory, by whether it is locked.") {
             family in
             family.sample([("locked", "yes")], secrets.locked)
             family.sample([("locked", "no")], secrets.unlocked)
         }
-        text.single(
+        text.addSingleSample(
             "mesh_confinement_failures", .gauge, "Privileges that the kernel wouldn't let this process drop.",
             driver.counters.confinementFailures + (driver.replica.state?.confinementFailures ?? 0))
-        text.family("process_cpu_seconds_total", .counter, "CPU time used.") { family in
+        text.addFamily("process_cpu_seconds_total", .counter, "CPU time used.") { family in
             family.sample([], seconds: Self.seconds(of: CLOCK_PROCESS_CPUTIME_ID))
         }
-        text.single(
+        text.addSingleSample(
             "process_start_time_seconds", .gauge, "When the sidecar started, as Unix time.",
             driver.startedAt.wall.seconds)
-        text.single(
+        text.addSingleSample(
             "process_max_fds", .gauge, "Maximum number of open file descriptors.",
             driver.counters.descriptorsMaximum)
     }
@@ -249,20 +251,20 @@ struct MetricsHandler {
     private func writeChannels(to text: inout MetricsText) {
         guard driver.core.configuration.hasChannels else { return }
         let counts = driver.channels.counts
-        text.single(
+        text.addSingleSample(
             "mesh_channel_messages_sent_total", .counter,
             "Channel messages sent to other workloads, counted once per instance.", counts.published)
-        text.single(
+        text.addSingleSample(
             "mesh_channel_messages_received_total", .counter,
             "Channel messages received from other workloads.", counts.heard)
-        text.single(
+        text.addSingleSample(
             "mesh_channel_messages_missed_total", .counter,
             "Outgoing channel messages dropped because they were too long or the subscriber was too slow.",
             counts.missed)
-        text.single(
+        text.addSingleSample(
             "mesh_channel_messages_unheard_total", .counter,
             "Channel messages from other workloads that this instance missed.", counts.unheard)
-        text.single(
+        text.addSingleSample(
             "mesh_channel_messages_denied_total", .counter,
             "Channel messages that this sidecar denied under the domain's policy.", counts.denied)
     }
@@ -277,11 +279,11 @@ struct MetricsHandler {
             _ name: String, _ kind: MetricKind, _ help: String,
             _ value: (MeshStatus.CalleeInstance) -> UInt64
         ) {
-            text.family(name, kind, help) { family in
+            text.addFamily(name, kind, help) { family in
                 for (callee, known) in exported { family.sample(Self.labels(callee, known), value(known)) }
             }
         }
-        text.family(
+        text.addFamily(
             "mesh_callee_instance_latency_seconds", .gauge,
             "Time for a callee instance to accept and respond, as measured by this caller."
         ) { family in
@@ -308,7 +310,7 @@ struct MetricsHandler {
         family("mesh_callee_instance_left_out_total", .counter, "Ejections of a callee instance.") {
             $0.pauses
         }
-        text.single(
+        text.addSingleSample(
             "mesh_callee_instances_untold", .gauge,
             "Callee instances omitted from these metrics (limit: \(Limits.instanceSeriesMaximum)).",
             all.count - exported.count)
@@ -326,18 +328,18 @@ struct MetricsHandler {
 
     private func writePolicyMetrics(to text: inout MetricsText) {
         let status = driver.core.status.policy
-        text.single(
+        text.addSingleSample(
             "mesh_policy_epoch", .gauge, "Epoch of the signed policy in force.", status?.head.epoch ?? 0)
-        text.single(
+        text.addSingleSample(
             "mesh_policy_conflict", .gauge, "1 while two policies of one epoch conflict.",
             status?.isFrozen == true ? 1 : 0)
-        text.single(
+        text.addSingleSample(
             "mesh_policy_behind", .gauge,
             "1 while the policy named in this sidecar's certificate is missing.",
             status?.isBehind == true ? 1 : 0)
         if status?.asksForBeacons == true {
             let left = status?.freshUntil.map { ($0 - MonotonicTime.current()).seconds } ?? 0
-            text.family("mesh_policy_fresh_seconds", .gauge, "Time until the newest beacon expires.") {
+            text.addFamily("mesh_policy_fresh_seconds", .gauge, "Time until the newest beacon expires.") {
                 $0.sample([], seconds: left)
             }
         }
@@ -349,13 +351,13 @@ struct MetricsHandler {
         guard let credential = driver.identity.credentials?.current else { return }
         let now = Now.current().wall
         let chain = IdentityHandler.chain(of: credential)
-        text.family(
+        text.addFamily(
             "mesh_identity_cert_expiration_timestamp_seconds", .gauge,
             "Expiry of each certificate in the chain, as Unix time."
         ) { family in
             for one in chain { family.sample([("certificate", "\(one.kind)")], one.notAfter.seconds) }
         }
-        text.family(
+        text.addFamily(
             "mesh_identity_renewal_overdue", .gauge,
             "1 if a certificate has passed 66% of its lifetime without renewal."
         ) { family in
@@ -364,7 +366,7 @@ struct MetricsHandler {
                 family.sample([("certificate", "\(one.kind)")], isOverdue ? 1 : 0)
             }
         }
-        text.single(
+        text.addSingleSample(
             "mesh_identity_renewals_total", .counter, "Certificates that were renewed.",
             driver.counters.renewals)
     }

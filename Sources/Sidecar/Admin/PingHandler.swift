@@ -27,7 +27,7 @@ final class PingHandler {
             return answer(
                 .text(404, "\(name) is neither in the calls of \(driver.workload) nor connected to it"))
         }
-        driver.feed(.wanted(name))
+        driver.submit(.wanted(name))
         awaitSession(with: name, until: .now() + Self.pingTimeout, answer)
     }
 
@@ -106,7 +106,7 @@ final class PingHandler {
             json.member("endpoint", link?.remoteEndpoint?.description)
             json.member(
                 "unsealed",
-                view?.isCalled == true && driver.network?.datapath == .veth && link?.lendsSockets == true)
+                view?.isCalled == true && driver.network?.datapath == .veth && link?.canPassSockets == true)
             if let session = view?.session { Self.write(session, link, to: &json) }
             if let roundTrip { json.member("round_trip_us", roundTrip.nanoseconds / 1000) }
             if let outbound = view?.outbound {

@@ -22,7 +22,7 @@ struct CutLatencies {
     private var histograms: [CloseReason: Histogram] = [:]
 
     mutating func add(_ reason: CloseReason, _ duration: MonotonicTime.Duration) {
-        guard reason.isAuthorization else { return }
+        guard reason.isLossOfAuthorization else { return }
         let seconds = duration.seconds
         let index = CutLatencies.bounds.firstIndex { seconds <= $0.seconds } ?? CutLatencies.bounds.count
         histograms[reason, default: Histogram()].counts[index] += 1
@@ -30,7 +30,7 @@ struct CutLatencies {
     }
 
     func write(to text: inout MetricsText) {
-        text.family(
+        text.addFamily(
             "mesh_authz_cut_latency_seconds", .histogram,
             "Time from a flow losing its permission until the flow is cut."
         ) { family in
@@ -66,7 +66,7 @@ struct PolicyChange {
 
     /// Returns whether a flow that closed at `time` is attributed to this change. The window extends both ways, because a peer
     /// may receive the policy earlier or later.
-    func causes(endAt time: MonotonicTime) -> Bool {
+    func isCauseOfClose(endAt time: MonotonicTime) -> Bool {
         max(time - adoptedAt, adoptedAt - time) <= PolicyChange.spread
     }
 
@@ -81,7 +81,7 @@ struct PolicyChange {
 
 extension CloseReason {
     /// Whether this reason means that the flow has lost its permission.
-    var isAuthorization: Bool {
+    var isLossOfAuthorization: Bool {
         switch self {
         case .policy, .expiry, .revocation, .lease, .lock, .freshness: true
         case .finished, .workloadRefused, .workloadReset, .sessionLost, .unreachable, .limit,

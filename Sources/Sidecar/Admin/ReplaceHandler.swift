@@ -26,7 +26,7 @@ final class ReplaceHandler {
 
     init(_ driver: Driver) { self.driver = driver }
 
-    private var handsOver: Bool {
+    private var supportsHandover: Bool {
         driver.isGateway && !driver.isBeside
             && driver.launcher.protocolLevel >= LaunchProtocolLevel.handingOver
     }
@@ -36,14 +36,14 @@ final class ReplaceHandler {
         func complete(_ role: String?) {
             answer(
                 .json {
-                    $0.member("hands_over", handsOver)
+                    $0.member("hands_over", supportsHandover)
                     $0.member("keeps_listeners", driver.launcher.protocolLevel >= LaunchProtocolLevel.keeping)
-                    $0.member("withheld", driver.core.isUnready)
+                    $0.member("withheld", driver.core.isHiddenUntilReady)
                     $0.member("role", role)
                 })
         }
         guard let state = driver.replica.state, driver.replica.isStrong else { return complete(nil) }
-        state.role(complete)
+        state.requestRole(complete)
     }
 
     /// Handles `POST /replace`, which starts the replacement. The body is the drain timeout for callers' connections, in seconds.
@@ -57,8 +57,8 @@ final class ReplaceHandler {
         let deadline = NIODeadline.now() + .seconds(Int64(seconds))
         // Defer the work, so that it runs after the response has been sent.
         driver.loop.assumeIsolated().scheduleTask(in: .milliseconds(1)) { [self] in
-            guard !handsOver else { return handOver() }
-            driver.sessions.leave { [self] in
+            guard !supportsHandover else { return handOver() }
+            driver.sessions.announceDeparture { [self] in
                 wait(until: deadline, for: { [self] in !driver.core.hasCallerConnection }, then: drainAndStop)
             }
         }
@@ -69,11 +69,11 @@ final class ReplaceHandler {
         driver.dials.handOverListeners()
         driver.ports.stopAccepting()
         // Only a strongly consistent replica announces that it is leaving. An eventually consistent one restarts under the same name.
-        if driver.replica.isStrong { driver.replica.leave() }
+        if driver.replica.isStrong { driver.replica.announceDeparture() }
         func isQuiet() -> Bool {
             driver.router.flows.isEmpty && driver.router.closingCount == 0
                 && !(driver.replica.isStrong && driver.replica.isLeader)
-                && driver.ports.portProxy?.look().isEmpty != false
+                && driver.ports.portProxy?.connectedClients().isEmpty != false
         }
         wait(until: .now() + Self.lastRequestsDuration, for: isQuiet, then: driver.stopImmediately)
     }

@@ -22,10 +22,10 @@ struct StatusHandler {
             json.member("policy_head") { head in status.policy?.head.write(to: &head) }
             json.member("policy") { writePolicy(status.policy, to: &$0) }
             json.member("decision_epoch", driver.core.decisionEpoch.number)
-            json.member("serves", strings: driver.core.serves.map(\.description))
+            json.member("serves", strings: driver.core.servedPorts.map(\.description))
             for declared in [HTTPProtocol.http, .grpc]
             where driver.core.configuration.httpPorts.values.contains(declared) {
-                let ports: [ServicePort] = driver.core.serves.filter {
+                let ports: [ServicePort] = driver.core.servedPorts.filter {
                     driver.core.configuration.httpProtocol(of: $0) == declared
                 }
                 json.member(declared == .http ? "http" : "grpc", strings: ports.map(\.description))
@@ -90,7 +90,7 @@ struct StatusHandler {
     private func writeCertificate(to json: inout JSONWriter, _ credential: Credential?) {
         guard let certificate = credential?.certificate else { return }
         json.member("not_after", certificate.notAfter.rfc3339)
-        json.member("overdue", driver.core.isRenewalAlarming(at: Now.current().wall))
+        json.member("overdue", driver.core.isRenewalOverdue(at: Now.current().wall))
         json.member("renewal_problem", driver.core.renewalProblem)
         json.member("serial", certificate.serial)
         json.member("issuer", certificate.issuerKeyID.hex)
@@ -106,7 +106,7 @@ struct StatusHandler {
         if peer.state == "connected" { json.member("path", peer.path.rawValue) }
         json.member("obstacle", peer.obstacle)
         json.member("flows", peer.flows)
-        if link?.lacksBBR == true { json.member("lacks_bbr", true) }
+        if link?.isBBRUnavailable == true { json.member("lacks_bbr", true) }
         if let roundTrip = link?.roundTrip { json.member("round_trip_us", roundTrip.nanoseconds / 1000) }
     }
 

@@ -60,27 +60,30 @@ final class DiscoveryRelay {
     init(_ driver: Driver, own: IPAddress) throws(SystemError) {
         self.driver = driver
         self.own = own
-        raw = try driver.sockets.take(SocketKind(location: .workload, use: .errors))
+        raw = try driver.sockets.takeSocket(SocketKind(location: .workload, use: .errors))
         Socket.set(.ip(IP_HDRINCL), on: raw)
         watch = try DiscoverySocket(
-            try driver.sockets.take(SocketKind(location: .workload, use: .packets)),
+            try driver.sockets.takeSocket(SocketKind(location: .workload, use: .packets)),
             events: driver.socketEvents,
             prepare: { mesh_watch_multicast($0, own.v4 ?? 0) == 0 },
-            received: { [unowned self] packet, _ in DiscoveryDatagram(packet: packet).map(sent) })
-        review()
+            received: { [unowned self] packet, _ in DiscoveryDatagram(packet: packet).map(relayFromWorkload) }
+        )
+        refreshMemberships()
     }
 
     private var now: MonotonicTime { MonotonicTime.current() }
 
     // MARK: Relaying from the workload
 
-    private func sent(_ datagram: DiscoveryDatagram) {
-        guard let group = MulticastDiscoveryGroup(datagram.destination), driver.core.mayLeave else { return }
+    private func relayFromWorkload(_ datagram: DiscoveryDatagram) {
+        guard let group = MulticastDiscoveryGroup(datagram.destination), driver.core.isEgressAllowed else {
+            return
+        }
         if let last, last.datagram == datagram, now - last.time < DiscoveryRelay.twinDuration { return }
         last = (datagram, now)
         let isSearch = group.expectsUnicastReply(datagram.data, fromPort: datagram.source.port)
         guard isSearch || !isRecent(arrivals[datagram.data.hashValue]), outward.take(at: now) else { return }
-        let search = isSearch ? search(of: datagram.source) : nil
+        let search = isSearch ? searchSocket(of: datagram.source) : nil
         for (membership, member) in members where membership.group == group {
             guard let socket = isSearch ? search : member else { return }
             let data = group.rewritten(
@@ -93,15 +96,15 @@ final class DiscoveryRelay {
     }
 
     /// Returns the host socket that relays searches from the workload's endpoint `asker`, creating it if necessary.
-    private func search(of asker: Endpoint) -> DiscoverySocket? {
+    private func searchSocket(of asker: Endpoint) -> DiscoverySocket? {
         socket(for: asker) { () throws(SystemError) in
             try DiscoverySocket(
-                DiscoverySocket.ofHost(), events: driver.socketEvents,
+                DiscoverySocket.makeHostSocket(), events: driver.socketEvents,
                 prepare: { Socket.bind($0, to: Endpoint(IPAddress(v4: 0), 0)) == 0 },
                 received: { [unowned self] data, sender in
                     guard let sender,
                         members.keys.contains(where: { $0.network.addresses.contains(sender.address) }),
-                        driver.core.mayLeave, inward.take(at: now)
+                        driver.core.isEgressAllowed, inward.take(at: now)
                     else { return }
                     deliver(DiscoveryDatagram(source: sender, destination: asker, data: data))
                 })
@@ -110,16 +113,16 @@ final class DiscoveryRelay {
 
     // MARK: Relaying from the LAN
 
-    private func heard(_ data: [UInt8], from sender: Endpoint?, as membership: Membership) {
+    private func relayFromLAN(_ data: [UInt8], from sender: Endpoint?, as membership: Membership) {
         let group = membership.group
         let addresses = membership.network.addresses
-        guard var sender, addresses.contains(sender.address), driver.core.mayLeave else { return }
+        guard var sender, addresses.contains(sender.address), driver.core.isEgressAllowed else { return }
         let isEcho =
             sender.address == addresses.address && isRecent(echoes[DiscoveryRelay.hash(data, sender.port)])
         guard !isEcho, inward.take(at: now) else { return }
         let data = group.requestingMulticastAnswers(data)
         if group.expectsUnicastReply(data, fromPort: sender.port) {
-            guard let socket = standIn(for: sender, as: membership),
+            guard let socket = proxySocket(for: sender, as: membership),
                 let local = Socket.localEndpoint(of: socket.descriptor)
             else { return }
             sender = local
@@ -137,17 +140,18 @@ final class DiscoveryRelay {
     }
 
     /// Returns the proxy socket in the workload's namespace that receives the workload's replies for the LAN peer `asker`.
-    private func standIn(for asker: Endpoint, as membership: Membership) -> DiscoverySocket? {
+    private func proxySocket(for asker: Endpoint, as membership: Membership) -> DiscoverySocket? {
         socket(for: asker) { () throws(SystemError) in
             try DiscoverySocket(
-                try driver.sockets.take(SocketKind(location: .workload, use: .datagrams)),
+                try driver.sockets.takeSocket(SocketKind(location: .workload, use: .datagrams)),
                 events: driver.socketEvents,
                 prepare: {
                     Socket.bind($0, to: Endpoint(driver.ports.substitutes.address(for: asker.address), 0))
                         == 0
                 },
                 received: { [unowned self] data, _ in
-                    guard let member = members[membership], driver.core.mayLeave, outward.take(at: now) else {
+                    guard let member = members[membership], driver.core.isEgressAllowed, outward.take(at: now)
+                    else {
                         return
                     }
                     let answer = membership.group.rewritten(
@@ -180,7 +184,7 @@ final class DiscoveryRelay {
     }
 
     /// Updates the multicast memberships to match the host's networks, and drops expired entries. Runs every five seconds.
-    private func review() {
+    private func refreshMemberships() {
         let wanted = DiscoveryRelay.networks().flatMap { network in
             MulticastDiscoveryGroup.allCases.map { Membership(network: network, group: $0) }
         }
@@ -198,7 +202,7 @@ final class DiscoveryRelay {
             searches.removeValue(forKey: asker)?.close()
         }
         (echoes, arrivals) = (echoes.filter { isRecent($0.value) }, arrivals.filter { isRecent($0.value) })
-        driver.socketEvents.later(.seconds(5)) { [weak self] in self?.review() }
+        driver.socketEvents.schedule(.seconds(5)) { [weak self] in self?.refreshMemberships() }
     }
 
     /// Joins a multicast group on one network. The socket is bound to the group's address, so unicast still reaches the host's
@@ -206,12 +210,12 @@ final class DiscoveryRelay {
     private func join(_ membership: Membership) throws(SystemError) -> DiscoverySocket {
         let group = membership.group.endpoint
         return try DiscoverySocket(
-            DiscoverySocket.ofHost(), events: driver.socketEvents,
+            DiscoverySocket.makeHostSocket(), events: driver.socketEvents,
             prepare: {
                 Socket.set(.reuseAddress, on: $0)
                 return Socket.bind($0, to: group) == 0
                     && mesh_join_group($0, group.address.v4 ?? 0, membership.network.device) == 0
-            }, received: { [unowned self] in heard($0, from: $1, as: membership) })
+            }, received: { [unowned self] in relayFromLAN($0, from: $1, as: membership) })
     }
 
     /// Returns a network for each device that has a private address and multicast.

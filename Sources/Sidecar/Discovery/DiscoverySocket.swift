@@ -30,7 +30,8 @@ final class DiscoverySocket: SocketHandler {
         self.events = events
         self.received = received
         guard descriptor >= 0 else { throw SystemError("socket for discovery") }
-        guard prepare(descriptor), events.watchAll(SocketEvents.input, of: descriptor, for: self) else {
+        guard prepare(descriptor), events.watchLevelTriggered(SocketEvents.input, of: descriptor, for: self)
+        else {
             let failure = SystemError("socket for discovery")
             close()
             throw failure
@@ -38,11 +39,11 @@ final class DiscoverySocket: SocketHandler {
     }
 
     /// Returns a new unbound UDP socket in the host's network namespace, or -1.
-    static func ofHost() -> Int32 {
+    static func makeHostSocket() -> Int32 {
         Socket.make(AF_INET, .datagrams, isBlocking: false) ?? -1
     }
 
-    func ready(_ events: UInt32) {
+    func handleEvents(_ events: UInt32) {
         var data = [UInt8](repeating: 0, count: DiscoveryDatagram.bytesMaximum + 1)
         for _ in 0..<DiscoverySocket.batch where isOpen {
             guard let (count, sender) = Socket.receiveDatagram(from: descriptor, into: &data) else { return }

@@ -17,7 +17,7 @@ final class CanarySidecar: PeerLinkDelegate {
     private(set) var core: SidecarCore
     private let credentials: CredentialSource
     private var links: [LinkID: PeerLink] = [:]
-    private var ends: [FlowHandle: CanaryEnd] = [:]
+    private var ends: [FlowHandle: CanaryStreamEnd] = [:]
     /// The inbound flows that await the core's decision to deliver them, keyed by handle.
     private var opening: [FlowHandle: (link: LinkID, stream: StreamID)] = [:]
     private var inputs: [SidecarCore.Input] = []
@@ -144,7 +144,7 @@ final class CanarySidecar: PeerLinkDelegate {
 
     private func openStream(_ flow: FlowHandle, _ id: LinkID, _ open: FlowOpen, _ permit: FlowPermit) {
         guard let link = links[id] else { return feed(.flowEnded(flow, .sessionLost)) }
-        let end = CanaryEnd(link: link, permit: permit)
+        let end = CanaryStreamEnd(link: link, permit: permit)
         guard let stream = link.openStream(open, permit: permit, end: end) else {
             return feed(.flowEnded(flow, .limit))
         }
@@ -156,13 +156,13 @@ final class CanarySidecar: PeerLinkDelegate {
         guard let (id, stream) = opening.removeValue(forKey: flow), let link = links[id] else {
             return feed(.deliveryFailed(flow, .limit))
         }
-        let end = CanaryEnd(link: link, permit: permit)
+        let end = CanaryStreamEnd(link: link, permit: permit)
         add(end, flow, stream)
         feed(.delivered(flow))
         link.attach(stream, permit: permit, end: end)
     }
 
-    private func add(_ end: CanaryEnd, _ flow: FlowHandle, _ stream: StreamID) {
+    private func add(_ end: CanaryStreamEnd, _ flow: FlowHandle, _ stream: StreamID) {
         end.stream = stream
         end.onMove = { [unowned self] in onEvent(.moved($0), stream) }
         ends[flow] = end
@@ -195,7 +195,7 @@ final class CanarySidecar: PeerLinkDelegate {
 }
 
 /// Simulates the workload at one end of a canary flow: writes a small chunk on request, and consumes all input.
-final class CanaryEnd: StreamEnd {
+final class CanaryStreamEnd: LocalStreamHandler {
     private let link: PeerLink
     private let permit: FlowPermit
     var stream: StreamID?
@@ -213,17 +213,17 @@ final class CanaryEnd: StreamEnd {
     func write() {
         guard let stream, !isBlocked else { return }
         let before = permit.bytesSent
-        isBlocked = !link.write(CanaryEnd.chunk, on: stream)
-        if permit.bytesSent > before { onMove(CanaryEnd.chunk.readableBytes) }
+        isBlocked = !link.write(CanaryStreamEnd.chunk, on: stream)
+        if permit.bytesSent > before { onMove(CanaryStreamEnd.chunk.readableBytes) }
     }
 
     func receive(_ bytes: ByteBuffer) {
         onMove(bytes.readableBytes)
-        if let stream { link.consumed(bytes.readableBytes, on: stream) }
+        if let stream { link.reportConsumed(bytes.readableBytes, on: stream) }
     }
 
     func receiveDatagram(_ bytes: ByteBuffer) {}
-    func receiveEnd() {}
+    func receiveEndOfStream() {}
     func receiveReset(_ reason: CloseReason) {}
     func becameSendable() { isBlocked = false }
 }

@@ -47,32 +47,32 @@ final class DrillRun {
             guard let self else { return Socket.abort(socket) }
             callee.accept(socket)
         }
-        try listener?.use(callee.firstFlightKeys)
+        try listener?.acceptPeers(callee.firstFlightKeys)
     }
 
     func start() {
         for side in [caller, callee] {
-            side.onEvent = { [unowned self, unowned side] in happened($0, $1, at: side.side) }
+            side.onEvent = { [unowned self, unowned side] in handleCanaryEvent($0, $1, at: side.side) }
         }
         callee.feed(.listening(listener?.endpoints ?? []))
         // Dial once so that the caller looks up its callee, then supply the callee's announcement.
         caller.dial(CanaryPair.port)
-        introduce()
+        deliverAnnouncements()
         tick()
     }
 
-    private func introduce() {
+    private func deliverAnnouncements() {
         for record in callee.announced.records {
             caller.feed(.announcement(record, certificates: callee.announced.certificates))
         }
     }
 
-    private func happened(_ event: CanarySidecar.Event, _ stream: StreamID, at side: CutDrill.Side) {
+    private func handleCanaryEvent(_ event: CanarySidecar.Event, _ stream: StreamID, at side: CutDrill.Side) {
         let now = MonotonicTime.current()
         switch event {
-        case .opened: if side == .caller { drill.opened(UInt64(stream.number)) }
-        case .moved(let count): drill.moved(count, flow: UInt64(stream.number), at: side, now)
-        case .cut: drill.cut(UInt64(stream.number), at: side, now)
+        case .opened: if side == .caller { drill.recordOpen(UInt64(stream.number)) }
+        case .moved(let count): drill.recordTransfer(count, flow: UInt64(stream.number), at: side, now)
+        case .cut: drill.recordCut(UInt64(stream.number), at: side, now)
         }
     }
 
@@ -81,12 +81,12 @@ final class DrillRun {
     private func tick() {
         caller.tick()
         callee.tick()
-        switch drill.next(isPermitted: caller.isPermitted(CanaryPair.port), at: MonotonicTime.current()) {
+        switch drill.nextStep(isPermitted: caller.isPermitted(CanaryPair.port), at: MonotonicTime.current()) {
         case .wait: break
         case .open(let count): for _ in 0..<count { caller.dial(CanaryPair.port) }
-        case .withdraw(let side): withdraw(side)
+        case .withdraw(let side): withdrawPermission(side)
         case .restore(let side):
-            end(side).feed(.configuration(canary(side).configuration))
+            sidecar(side).feed(.configuration(canary(side).configuration))
         case .finish: return finish(.success(drill))
         case .fail(let why): return finish(.failure(DrillFailure(description: why)))
         }
@@ -94,12 +94,12 @@ final class DrillRun {
         loop.scheduleTask(in: .milliseconds(1)) { bound.value.tick() }
     }
 
-    private func withdraw(_ side: CutDrill.Side) {
-        drill.withdrew(at: MonotonicTime.current())
-        end(side).feed(.configuration(canary(side).withdrawn))
+    private func withdrawPermission(_ side: CutDrill.Side) {
+        drill.recordWithdrawal(at: MonotonicTime.current())
+        sidecar(side).feed(.configuration(canary(side).withdrawn))
     }
 
-    private func end(_ side: CutDrill.Side) -> CanarySidecar { side == .caller ? caller : callee }
+    private func sidecar(_ side: CutDrill.Side) -> CanarySidecar { side == .caller ? caller : callee }
 
     private func canary(_ side: CutDrill.Side) -> CanaryPair.Canary {
         side == .caller ? pair.caller : pair.callee

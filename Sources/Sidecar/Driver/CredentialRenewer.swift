@@ -96,9 +96,9 @@ final class CredentialRenewer {
             credentials = CredentialSource(credential)
         }
         acceptPeers()
-        driver.recorder.writer.renew(credential)
-        if driver.core.configuration.records == .required { driver.recorder.writer.begin() }
-        driver.feed(.credential(credential))
+        driver.recorder.writer.updateCredential(credential)
+        if driver.core.configuration.records == .required { driver.recorder.writer.openEagerly() }
+        driver.submit(.credential(credential))
         driver.dns.flushPendingQueries()
         driver.becomeReadyIfPossible()
     }
@@ -111,7 +111,7 @@ final class CredentialRenewer {
     private func handleFailure(_ why: String) {
         if driver.stage == .starting { return driver.fail(why) }
         driver.counters.renewalFailures += 1
-        driver.feed(.renewalFailed(why))
+        driver.submit(.renewalFailed(why))
     }
 
     /// Returns why peers with the same clock or a newer trust bundle would reject the certificate, so that

@@ -35,10 +35,12 @@ final class DatagramRouter: DatagramOwner {
     /// Routes a datagram that the workload sent to a peer's virtual IP through its TAP device.
     func receive(_ datagram: [UInt8], from source: Endpoint, to destination: Endpoint) {
         let listener = stackListeners[destination]
-        if let association = callerPorts.framed(from: destination, to: source, orAnyPort: listener == nil) {
-            return association.answer(ByteBuffer(bytes: datagram), fromPort: source.port)
+        if let association = callerPorts.associationForReply(
+            from: destination, to: source, orAnyPort: listener == nil)
+        {
+            return association.forwardReply(ByteBuffer(bytes: datagram), fromPort: source.port)
         }
-        if let listener { return listener.received(ByteBuffer(bytes: datagram), from: source) }
+        if let listener { return listener.handleDatagram(ByteBuffer(bytes: datagram), from: source) }
         holdUnserved(ByteBuffer(bytes: datagram), from: source, to: destination)
     }
 
@@ -48,9 +50,9 @@ final class DatagramRouter: DatagramOwner {
         let datagram = ByteBuffer(bytes: bytes.readableBytesView)
         driver.dials.hold(dial) { [unowned self] in
             if let listener = stackListeners[destination] ?? listeners[destination], listener.isServed {
-                return listener.received(datagram, from: source)
+                return listener.handleDatagram(datagram, from: source)
             }
-            driver.feed(.dialRefused(dial))
+            driver.submit(.dialRefused(dial))
             sendPortUnreachable(source: source, destination: destination)
         }
     }
@@ -73,7 +75,7 @@ final class DatagramRouter: DatagramOwner {
             return
         }
         let listener = DatagramListener(endpoint, owner: self)
-        for association in callerPorts.associations(from: endpoint) { association.narrow() }
+        for association in callerPorts.associations(from: endpoint) { association.connectToDestination() }
         try listener.open(driver.sockets, on: driver.loop)
         listeners[endpoint] = listener
     }
@@ -118,7 +120,7 @@ final class DatagramRouter: DatagramOwner {
     }
 
     func associationBegan(_ association: OutboundAssociation, source: Endpoint, destination: Endpoint) {
-        driver.feed(.workloadDialled(association.handle, source: source, destination: destination, .udp))
+        driver.submit(.workloadDialled(association.handle, source: source, destination: destination, .udp))
     }
 
     func sendPortUnreachable(source: Endpoint, destination: Endpoint) {
@@ -138,7 +140,7 @@ final class DatagramRouter: DatagramOwner {
     private func errorSocket(isIPv6: Bool) throws(SystemError) -> Int32 {
         let kind = SocketKind(location: .mesh, use: .errors, isIPv6: isIPv6)
         if let socket = errorSockets[kind] { return socket }
-        let socket = try driver.sockets.take(kind)
+        let socket = try driver.sockets.takeSocket(kind)
         errorSockets[kind] = socket
         return socket
     }
@@ -150,23 +152,23 @@ final class DatagramRouter: DatagramOwner {
         _ permit: FlowPermit
     ) {
         guard let link = driver.sessions.links[linkID], hasRoomForAssociation() else {
-            return driver.feed(.deliveryFailed(id, .limit))
+            return driver.submit(.deliveryFailed(id, .limit))
         }
         let association = InboundAssociation(
             id, routes: routes, events: driver.socketEvents, sockets: driver.sockets,
             callerPorts: callerPorts, owner: self)
         do {
-            guard try openAsFrames(association, routes) || association.open() else {
-                return driver.feed(.deliveryFailed(id, .unreachable))
+            guard try deliverThroughTAP(association, routes) || association.open() else {
+                return driver.submit(.deliveryFailed(id, .unreachable))
             }
         } catch {
             driver.logger.warning("\(error)")
-            return driver.feed(.deliveryFailed(id, .unreachable))
+            return driver.submit(.deliveryFailed(id, .unreachable))
         }
         driver.router.insert(association, as: id)
         associations.insert(id)
         scheduleSweep()
-        driver.feed(.delivered(id))
+        driver.submit(.delivered(id))
         association.join(link, stream)
         link.attach(stream, permit: permit, end: association)
     }
@@ -174,7 +176,7 @@ final class DatagramRouter: DatagramOwner {
     /// Delivers the association's datagrams as frames through the TAP device if necessary, and returns whether it does. With
     /// `slirp`, a socket in the workload's namespace can't use the address at which the program dials the caller, or a port that
     /// the program has bound. The TAP isn't used if the program listens only on 127.0.0.1.
-    private func openAsFrames(_ association: InboundAssociation, _ routes: WorkloadRoutes) -> Bool {
+    private func deliverThroughTAP(_ association: InboundAssociation, _ routes: WorkloadRoutes) -> Bool {
         guard driver.network?.datapath == .slirp, let stack = driver.tap.stack, let caller = routes.caller,
             let destination = routes.first.first?.destination,
             driver.core.isCallee(at: caller.address)
@@ -184,7 +186,7 @@ final class DatagramRouter: DatagramOwner {
             driver.program.acceptsDatagram(from: caller, to: destination)
         else { return false }
         association.open(from: caller, to: destination) { [weak stack] data, port in
-            stack?.wake()
+            stack?.startProcessNow()
             stack?.send(data, from: caller, to: Endpoint(destination.address, port))
         }
         return true
@@ -218,7 +220,7 @@ final class DatagramRouter: DatagramOwner {
 
     private func expireAssociations(idleFor time: MonotonicTime.Duration, at now: MonotonicTime) {
         for id in associations {
-            guard let association = driver.router.flows[id] as? any Association,
+            guard let association = driver.router.flows[id] as? any UDPAssociation,
                 now - association.lastUse >= time
             else {
                 continue
@@ -229,8 +231,8 @@ final class DatagramRouter: DatagramOwner {
 
     private func hasRoomForAssociation() -> Bool {
         guard associations.count >= Limits.associationsMaximum else { return true }
-        let evicted: [any Association] = eviction.selectVictims(
-            among: associations.compactMap { driver.router.flows[$0] as? any Association }.map {
+        let evicted: [any UDPAssociation] = eviction.selectVictims(
+            among: associations.compactMap { driver.router.flows[$0] as? any UDPAssociation }.map {
                 ($0, $0.lastUse)
             },
             at: .current())

@@ -63,10 +63,10 @@ final class Drainer {
     var isDrained: Bool { isWithdrawn && !driver.core.hasCallerConnection }
 
     /// Redirects new callers to other instances. The program's outgoing connections are unaffected.
-    func withdraw(then done: @escaping () -> Void) {
+    func redirectCallers(then done: @escaping () -> Void) {
         if driver.isBeside, !isLeaving { driver.logger.info("sending new callers elsewhere") }
         isLeaving = true
-        driver.sessions.leave { [self] in
+        driver.sessions.announceDeparture { [self] in
             isWithdrawn = true
             done()
         }
@@ -74,17 +74,17 @@ final class Drainer {
 
     /// Redirects new callers to other instances before a stop. With `--beside`, this also waits for open connections, because no
     /// program exit follows.
-    func leave() {
+    func prepareToStop() {
         if driver.isBeside {
             driver.logger.info("stopping; open connections: \(driver.router.connectionCount)")
         }
-        withdraw { [self] in reportLeft() }
+        redirectCallers { [self] in reportLeft() }
     }
 
     private func reportLeft() {
         guard driver.isBeside, driver.router.connectionCount > 0 else { return driver.launcher.send(.left) }
         if !driver.isShuttingDown {
-            driver.socketEvents.later(after: .milliseconds(20)) { [self] in reportLeft() }
+            driver.socketEvents.schedule(after: .milliseconds(20)) { [self] in reportLeft() }
         }
     }
 
@@ -104,16 +104,16 @@ final class Drainer {
             schedule: DrainSchedule(
                 launcherWaits: driver.launcher.protocolLevel >= LaunchProtocolLevel.draining, at: .current()))
         // Process pending socket events first, because the program may have connected, written and exited before the sidecar noticed.
-        driver.socketEvents.catchUp()
+        driver.socketEvents.dispatchPendingEvents()
         driver.sessions.stopListening()
-        driver.feed(.programExited)
+        driver.submit(.programExited)
         driver.router.failPendingDeliveries()
         // Leave a gateway's ports open, because they belong to its launcher and the next gateway may be using them.
         if !driver.isGateway { driver.ports.closeAll() }
-        measure()
+        measureBacklog()
     }
 
-    private func measure() {
+    private func measureBacklog() {
         guard let http = driver.http else { return measureStack(adding: DrainBacklog()) }
         // If the HTTP process doesn't respond, assume that it still holds data. Its connections are counted with their flows.
         http.sync(measuresBacklog: true) { [self] in
@@ -124,22 +124,22 @@ final class Drainer {
     }
 
     private func measureStack(adding httpBacklog: DrainBacklog) {
-        guard let stack = driver.tap.stack else { return decide(httpBacklog) }
-        stack.settle(atMost: .seconds(1)) { [self] backlog in
+        guard let stack = driver.tap.stack else { return advanceDrain(httpBacklog) }
+        stack.measureBacklog(atMost: .seconds(1)) { [self] backlog in
             // If the user-space stack doesn't respond, assume that it still holds data.
             var total: DrainBacklog = backlog ?? DrainBacklog(connections: 1, bytes: 1)
             total += httpBacklog
-            decide(total)
+            advanceDrain(total)
         }
     }
 
-    private func decide(_ childBacklog: DrainBacklog) {
+    private func advanceDrain(_ childBacklog: DrainBacklog) {
         guard driver.stage != .stopping else { return }
         let now = MonotonicTime.current()
         if drain?.leadsUntil == nil {
             // The replica can leave now, because the user-space stack has delivered the program's last connections to the state store.
             drain?.leadsUntil = now + Self.leaderTimeout
-            driver.replica.leave()
+            driver.replica.announceDeparture()
         }
         var backlog: DrainBacklog = childBacklog
         backlog += flowBacklog()
@@ -154,7 +154,7 @@ final class Drainer {
         case .wait(let pause):
             if backlog.bytes > 0, !isLeading { releaseForSuccessor(at: now) }
             report(backlog, at: now)
-            driver.socketEvents.later(after: pause) { [self] in measure() }
+            driver.socketEvents.schedule(after: pause) { [self] in measureBacklog() }
         case .done: finish(notice: nil, resets: backlog.connections > 0)
         case .giveUp(let cause): finish(notice: cause.message(backlog), resets: true)
         }
@@ -185,7 +185,7 @@ final class Drainer {
         var backlog = DrainBacklog()
         var unconfirmed: Set<LinkID> = []
         for (id, link) in driver.sessions.links {
-            let (bytes, hasSignal) = link.checkReceipts()
+            let (bytes, hasSignal) = link.checkUnconfirmedTraffic()
             // Don't wait for a gateway's links to empty, because its clients keep sending.
             guard bytes > 0, !driver.isGateway || driver.isBeside else {
                 backlog.needsGrace = backlog.needsGrace || hasSignal || bytes > 0
@@ -268,7 +268,7 @@ final class Drainer {
         guard resets else { return stopAfterReports() }
         driver.ports.portProxy?.resetAll()
         guard let stack = driver.tap.stack else { return stopAfterReports() }
-        stack.abandon(atMost: .milliseconds(200)) { [self] in stopAfterReports() }
+        stack.resetEgressConnections(atMost: .milliseconds(200)) { [self] in stopAfterReports() }
     }
 
     /// Stops the sidecar on the next event loop iteration, so that the port proxy's queued reports are recorded first.

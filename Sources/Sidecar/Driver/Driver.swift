@@ -85,7 +85,7 @@ final class Driver {
     private(set) var stage = Stage.starting
     private(set) var network: SidecarNetwork?
     private var isOrphan = false
-    private lazy var idleMemory = IdleMemory(eventLoop: loop)
+    private lazy var idleMemory = IdleMemoryReleaser(eventLoop: loop)
     var counters = SidecarCounters()
 
     enum Stage { case starting, ready, stopping }
@@ -132,7 +132,7 @@ final class Driver {
     // MARK: Inputs and time
 
     /// Passes an input to the core, or queues it if another input is being handled.
-    func feed(_ input: SidecarCore.Input) {
+    func submit(_ input: SidecarCore.Input) {
         guard !isHandling else { return inputs.append(input) }
         isHandling = true
         handle(input)
@@ -200,18 +200,18 @@ final class Driver {
     private func timerFired() {
         timer = nil
         timerDeadline = nil
-        feed(.deadline)
-        noteWork()
+        submit(.deadline)
+        recordActivity()
     }
 
     /// Records activity, so that a sidecar without flows releases its free memory soon after it becomes idle.
-    func noteWork() { if router.flows.isEmpty { idleMemory.worked() } }
+    func recordActivity() { if router.flows.isEmpty { idleMemory.recordActivity() } }
 
     // MARK: Startup
 
     /// Starts everything that doesn't need the namespaces, which the launcher builds meanwhile.
     func start() {
-        recorder.watchPressure { [self] in feed(.recordsPressed($0)) }
+        recorder.watchPressure { [self] in submit(.recordsPressed($0)) }
         recorder.configureSpans(for: core.configuration)
         do {
             try replica.acquireSlot()
@@ -219,7 +219,7 @@ final class Driver {
             // startup.
             identity.requestCredential()
             try sockets.start(hasNetwork: !isGateway, sharesNetwork: isBeside)
-            Confinement.stayOnHost()
+            Confinement.restrictEventLoopThread()
             try sessions.startListening()
         } catch {
             return fail("\(error)")
@@ -228,7 +228,7 @@ final class Driver {
         files.restorePolicy()
         sessions.reportEndpoints()
         node.client.start()
-        if isBeside { program.expectBeside() }
+        if isBeside { program.awaitBesideProgram() }
     }
 
     func requireHTTP() -> HTTPService {
@@ -246,16 +246,16 @@ final class Driver {
             launcher.setProtocolLevel(version)
             ports.substitutes.adopt(launcherLevel: version)
             setBalancer(http?.processID == nil ? .stopped : .running)
-            if version >= LaunchProtocolLevel.keeping { dials.meshListeners.beginKeeping() }
-        case .message(.kept(let name), let socket): dials.meshListeners.take(name, socket)
+            if version >= LaunchProtocolLevel.keeping { dials.meshListeners.enableLauncherRetention() }
+        case .message(.kept(let name), let socket): dials.meshListeners.adoptInherited(name, socket)
         case .message(.dials, _): dials.enableKernelHolding()
-        case .message(.leave, _): drainer.leave()
+        case .message(.leave, _): drainer.prepareToStop()
         case .message(.port(let line, let failure), let socket):
             ports.handlePortResponse(line, socket, failure: failure)
         case .message(.packets, _), .message(.unknown, _): break
         case .message(.workload(let process), _):
             program.handleStart(of: process)
-            ports.portProxy?.programRuns(timeout: MonotonicTime.current() + Limits.startTimeout)
+            ports.portProxy?.setStartupDeadline(timeout: MonotonicTime.current() + Limits.startTimeout)
         case .message(.finish, _): drainer.start()
         case .launcherEnded:
             isOrphan = stage != .stopping
@@ -263,10 +263,10 @@ final class Driver {
             drainer.interrupt()
         case .message(.stopDraining, _): drainer.interrupt()
         case .message(.rewriteFiles, _): rewriteFiles()
-        case .clockStepped: feed(.clockStepped)
-        case .seesRefusedDials: feed(.seesRefusedDials)
-        case .dialsRefused(let batch): dials.handleRefused(batch)
-        case .dialsHeld(let batch): dials.handleHeld(batch)
+        case .clockStepped: submit(.clockStepped)
+        case .seesRefusedDials: submit(.seesRefusedDials)
+        case .dialsRefused(let batch): dials.handleRefusedDials(batch)
+        case .dialsHeld(let batch): dials.handleQueuedDials(batch)
         case .packetsHeld(let packets): dials.filter(packets)
         case .failed(let why): fail(why)
         }
@@ -275,7 +275,7 @@ final class Driver {
     private func attachNetwork(_ network: SidecarNetwork, tap device: Int32?) {
         self.network = network
         tap.attach(device)
-        http?.ports?.attach(network)
+        http?.ports?.attachNetwork(network)
         do {
             for case let range? in [range, core.ranges.alias] where network.datapath == .veth {
                 try dns.server.open(dials.meshListeners, at: range.nameService)
@@ -287,7 +287,7 @@ final class Driver {
         do { try dns.server.openLoopback(core.configuration, sockets: sockets) } catch {
             logger.warning("\(error)")
         }
-        if network.hasIPv6 { feed(.hasIPv6) }
+        if network.hasIPv6 { submit(.hasIPv6) }
         program.probeServedPorts()
         identity.adoptPendingCredential()
     }
@@ -303,7 +303,7 @@ final class Driver {
             return fail("cannot listen on --metrics-port: \(error); choose another port")
         }
         stage = .ready
-        idleMemory.worked()
+        idleMemory.recordActivity()
         tap.startStack()
         startDiscovery()
         // A gateway opens its admin socket before reporting ready, because `mesh forward` queries it immediately. Other sidecars
@@ -371,7 +371,7 @@ final class Driver {
         sessions.stopListening()
         let bound = NIOLoopBound(self, eventLoop: loop)
         loop.scheduleTask(in: .milliseconds(1500)) { bound.value.terminate() }
-        feed(.stop)
+        submit(.stop)
     }
 
     /// Exits after the queued tasks have written their output and the last spans have been exported.

@@ -31,7 +31,7 @@ private struct Offer {
 final class FlowRouter: FlowOwner {
     private let driver: Driver
     /// The flows that are connected to the user-space network stack.
-    private var stackFlows: [StackQuestionID: FlowSocket] = [:]
+    private var stackFlows: [StackConnectionID: FlowSocket] = [:]
     private(set) var flows: [FlowHandle: any WorkloadFlow] = [:]
     /// The number of inbound flows that use a socket passed by the caller's sidecar.
     private var borrowedCount = 0
@@ -61,13 +61,13 @@ final class FlowRouter: FlowOwner {
 
     /// Whether another socket can be accepted from a caller's sidecar. Such a flow needs two descriptors, and running out would
     /// close the whole session.
-    private var hasRoomToBorrow: Bool {
+    private var canAcceptPassedSocket: Bool {
         socketCount + borrowedCount < driver.counters.descriptorsMaximum - 256
     }
 
     /// The TCP connections that are open, being opened, or still delivering bytes.
     var connectionCount: Int {
-        flows.values.count { !($0 is any Association) } + deliveries.count + closingCount
+        flows.values.count { !($0 is any UDPAssociation) } + deliveries.count + closingCount
     }
 
     func nextHandle() -> FlowHandle {
@@ -75,11 +75,11 @@ final class FlowRouter: FlowOwner {
         return FlowHandle(number: lastFlow)
     }
 
-    func stackConnectionClosed(_ id: StackQuestionID, isClean: Bool) {
-        stackFlows[id]?.stackEnded(isClean: isClean)
+    func stackConnectionClosed(_ id: StackConnectionID, isClean: Bool) {
+        stackFlows[id]?.handleStackClose(isClean: isClean)
     }
 
-    func handleStackExit() { for flow in stackFlows.values { flow.stackEnded(isClean: false) } }
+    func handleStackExit() { for flow in stackFlows.values { flow.handleStackClose(isClean: false) } }
 
     func insert(_ flow: any WorkloadFlow, as id: FlowHandle) { flows[id] = flow }
 
@@ -89,7 +89,7 @@ final class FlowRouter: FlowOwner {
     }
 
     func failPendingDeliveries() {
-        for id in deliveries.keys.sorted() { driver.feed(.deliveryFailed(id, .workloadRefused)) }
+        for id in deliveries.keys.sorted() { driver.submit(.deliveryFailed(id, .workloadRefused)) }
     }
 
     // MARK: Outbound
@@ -107,32 +107,32 @@ final class FlowRouter: FlowOwner {
         flow.stack = stack
         if let stack { stackFlows[stack.id] = flow }
         flows[flow.handle] = flow
-        driver.feed(.workloadDialled(flow.handle, source: remote, destination: local, .tcp))
-        flow.begin()
+        driver.submit(.workloadDialled(flow.handle, source: remote, destination: local, .tcp))
+        flow.startWatching()
     }
 
     func openStream(_ id: FlowHandle, _ linkID: LinkID, _ open: FlowOpen, _ permit: FlowPermit) {
-        if open.port.areChannels { return driver.channels.open(id, on: linkID, open, permit) }
+        if open.port.isChannelPort { return driver.channels.open(id, on: linkID, open, permit) }
         guard let flow = flows[id] else { return }
         var open = open
-        open.lendsSocket = mayLend(flow, over: driver.sessions.links[linkID])
+        open.lendsSocket = canPassSocket(flow, over: driver.sessions.links[linkID])
         guard let link = driver.sessions.links[linkID],
             let stream = link.openStream(open, permit: permit, end: flow)
         else {
             let reason = driver.sessions.links[linkID] == nil ? CloseReason.sessionLost : .limit
             cut(id, reason)
-            return driver.feed(.flowEnded(id, reason))
+            return driver.submit(.flowEnded(id, reason))
         }
-        driver.feed(.streamOpened(id, stream))
-        join(flow, link, stream, permit, lendsSocket: open.lendsSocket)
+        driver.submit(.streamOpened(id, stream))
+        attachToStream(flow, link, stream, permit, lendsSocket: open.lendsSocket)
     }
 
     /// Returns whether the flow's socket can be passed to the callee's sidecar, which must run on the same host as the same user.
-    private func mayLend(_ flow: any WorkloadFlow, over link: PeerLink?) -> Bool {
-        link?.lendsSockets == true && (flow as? FlowSocket)?.isUntouched == true
+    private func canPassSocket(_ flow: any WorkloadFlow, over link: PeerLink?) -> Bool {
+        link?.canPassSockets == true && (flow as? FlowSocket)?.canBeLent == true
     }
 
-    private func join(
+    private func attachToStream(
         _ flow: any WorkloadFlow, _ link: PeerLink, _ stream: StreamID, _ permit: FlowPermit,
         lendsSocket: Bool
     ) {
@@ -144,17 +144,20 @@ final class FlowRouter: FlowOwner {
         flows[flow.handle] = lent
         permit.meter = lent
         lent.join(link, stream)
-        link.hand(stream, to: lent)
-        link.lend(lent.socket, on: stream)
+        link.transferStream(stream, to: lent)
+        link.passSocket(lent.socket, on: stream)
     }
 
     // MARK: Inbound
 
     func deliver(_ id: FlowHandle, to port: ServicePort, by routes: WorkloadRoutes, _ permit: FlowPermit) {
-        guard let opening = driver.opening, opening.flow == id, !opening.lendsSocket || hasRoomToBorrow else {
-            return driver.feed(.deliveryFailed(id, .limit))
+        guard let opening = driver.opening, opening.flow == id, !opening.lendsSocket || canAcceptPassedSocket
+        else {
+            return driver.submit(.deliveryFailed(id, .limit))
         }
-        if port.areChannels { return driver.channels.hear(id, on: opening.link, opening.stream, permit) }
+        if port.isChannelPort {
+            return driver.channels.acceptPublisher(id, on: opening.link, opening.stream, permit)
+        }
         if port.protocol == .udp {
             return driver.datagrams.deliver(id, opening.link, opening.stream, routes, permit)
         }
@@ -166,10 +169,10 @@ final class FlowRouter: FlowOwner {
             switch outcome {
             case .connected(let socket):
                 portsSeenUp.insert(port)
-                adopt(socket, id, inspectedBy: isHTTP ? driver.http?.ports : nil)
+                attachAcceptedSocket(socket, id, inspectedBy: isHTTP ? driver.http?.ports : nil)
             case .failed(let reason):
                 deliveries[id] = nil
-                driver.feed(.deliveryFailed(id, reason))
+                driver.submit(.deliveryFailed(id, reason))
             }
         }
         deliveries[id] = Delivery(
@@ -190,52 +193,55 @@ final class FlowRouter: FlowOwner {
     func routes(
         to port: ServicePort, from source: Endpoint, or localSource: Endpoint
     ) -> WorkloadRoutes {
-        let place = driver.core.place(of: port)
+        let place = driver.core.localDestination(of: port)
         if driver.isBeside { return WorkloadRoutes(beside: place.port, from: localSource.address) }
         return WorkloadRoutes(
             to: place.port, own: place.address, from: source, or: localSource,
             isVeth: driver.network?.datapath == .veth
-        ) { [unowned self] in driver.core.ipv6Twin(of: $0) }
+        ) { [unowned self] in driver.core.ipv6Equivalent(of: $0) }
     }
 
     /// Returns the routes for delivering a gateway's client, so that the program sees it like a client of its own published ports.
     func routes(to port: ServicePort, of client: Endpoint) -> WorkloadRoutes {
-        let place = driver.core.place(of: port)
+        let place = driver.core.localDestination(of: port)
         if driver.isBeside {
             return WorkloadRoutes(
                 beside: place.port, from: driver.ports.substitutes.address(for: client.address))
         }
         let ways = ClientSources(
             isVeth: driver.network?.datapath == .veth && port.protocol == .tcp, own: place.address,
-            ownV6: place.address.flatMap(driver.core.ipv6Twin), substitutes: driver.ports.substitutes)
-        var routes = WorkloadRoutes(ways.way(for: client, by: .client, to: place.port).map { [$0] } ?? [])
+            ownV6: place.address.flatMap(driver.core.ipv6Equivalent), substitutes: driver.ports.substitutes)
+        var routes = WorkloadRoutes(
+            ways.workloadRoute(for: client, by: .client, to: place.port).map { [$0] } ?? [])
         routes.rest = {
-            PortProxyRoute.allCases.dropFirst().compactMap { ways.way(for: client, by: $0, to: place.port) }
+            PortProxyRoute.allCases.dropFirst().compactMap {
+                ways.workloadRoute(for: client, by: $0, to: place.port)
+            }
         }
         return routes
     }
 
     /// Attaches a connection that the workload has accepted to its stream.
-    private func adopt(_ socket: Int32, _ id: FlowHandle, inspectedBy ports: InspectedPorts?) {
+    private func attachAcceptedSocket(_ socket: Int32, _ id: FlowHandle, inspectedBy ports: InspectedPorts?) {
         guard let delivery = deliveries.removeValue(forKey: id) else { return Socket.abort(socket) }
         guard let link = driver.sessions.links[delivery.link] else { return Socket.abort(socket) }
-        if let ports { return inspect(socket, id, delivery, link, by: ports) }
+        if let ports { return attachThroughHTTP(socket, id, delivery, link, by: ports) }
         if delivery.lendsSocket { return splice(socket, id, delivery, link) }
         let flow = FlowSocket(socket, handle: id, owner: self, events: driver.socketEvents, isOutbound: false)
         attach(flow, delivery, link)
-        flow.begin()
+        flow.startWatching()
     }
 
     private func attach(_ flow: any WorkloadFlow, _ delivery: Delivery, _ link: PeerLink) {
         flows[flow.handle] = flow
-        driver.feed(.delivered(flow.handle))
+        driver.submit(.delivered(flow.handle))
         // The stream's buffered bytes are delivered during `attach`.
         flow.join(link, delivery.stream)
         link.attach(delivery.stream, permit: delivery.permit, end: flow)
     }
 
     /// Attaches an accepted connection to its stream through the HTTP process, for a flow to an HTTP port.
-    private func inspect(
+    private func attachThroughHTTP(
         _ socket: Int32, _ id: FlowHandle, _ delivery: Delivery, _ link: PeerLink, by ports: InspectedPorts
     ) {
         if delivery.lendsSocket {
@@ -245,7 +251,7 @@ final class FlowRouter: FlowOwner {
         } else if let flow = ports.bridge(socket, of: id) {
             return attach(flow, delivery, link)
         }
-        driver.feed(.deliveryFailed(id, .limit))
+        driver.submit(.deliveryFailed(id, .limit))
     }
 
     /// Attaches an accepted connection to its stream, for a flow whose socket the caller's sidecar has passed or is about to pass.
@@ -279,7 +285,7 @@ final class FlowRouter: FlowOwner {
         driver.datagrams.removeAssociation(flow.handle)
         driver.ports.removeClient(flow.handle, reason)
         if driver.http?.balanced.detach(flow.handle, reason) != true {
-            driver.feed(.flowEnded(flow.handle, reason))
+            driver.submit(.flowEnded(flow.handle, reason))
         }
         scheduleTrim()
     }
@@ -287,7 +293,7 @@ final class FlowRouter: FlowOwner {
     func finish(_ socket: ClosingSocket, of flow: FlowHandle) {
         // A load-balanced connection has no permit to check, because its data has already passed the permits of its upstream flows.
         if driver.http?.balanced.contains(flow) == true { return socket.start() }
-        guard let subject = driver.core.subject(of: flow) else { return socket.abort() }
+        guard let subject = driver.core.authorizationContext(of: flow) else { return socket.abort() }
         closingCount += 1
         socket.isAllowed = { [unowned self] in driver.core.allows(subject, at: Now.current()) }
         socket.completion = { [unowned self] lostBytes in
@@ -315,7 +321,7 @@ final class FlowRouter: FlowOwner {
         let bound = NIOLoopBound(self, eventLoop: driver.loop)
         driver.loop.scheduleTask(in: .seconds(1)) {
             bound.value.isTrimScheduled = false
-            bound.value.driver.socketEvents.trim()
+            bound.value.driver.socketEvents.freeBuffers()
             bound.value.driver.http?.trim()
             mesh_trim_allocator()
         }
@@ -327,31 +333,31 @@ final class FlowRouter: FlowOwner {
     func offerStream(_ id: FlowHandle, _ linkID: LinkID, _ open: FlowOpen, _ permit: FlowPermit) {
         guard let flow = flows[id] else { return }
         var open = open
-        open.lendsSocket = mayLend(flow, over: driver.sessions.links[linkID])
+        open.lendsSocket = canPassSocket(flow, over: driver.sessions.links[linkID])
         guard let link = driver.sessions.links[linkID],
-            let stream = link.openStream(open, permit: permit, end: OfferedEnd())
+            let stream = link.openStream(open, permit: permit, end: PlaceholderStreamEnd())
         else {
             offers[id] = nil
             let reason = driver.sessions.links[linkID] == nil ? CloseReason.sessionLost : .limit
-            return driver.feed(.offerFailed(id, linkID, reason))
+            return driver.submit(.offerFailed(id, linkID, reason))
         }
         offers[id] = Offer(link: link, stream: stream, permit: permit, lendsSocket: open.lendsSocket)
-        driver.feed(.streamOpened(id, stream))
+        driver.submit(.streamOpened(id, stream))
     }
 
     /// Attaches an offered flow to the stream of the instance that accepted it.
     func joinStream(_ id: FlowHandle) {
         guard let offer = offers.removeValue(forKey: id), let flow = flows[id] else { return }
-        offer.link.hand(offer.stream, to: flow)
-        join(flow, offer.link, offer.stream, offer.permit, lendsSocket: offer.lendsSocket)
+        offer.link.transferStream(offer.stream, to: flow)
+        attachToStream(flow, offer.link, offer.stream, offer.permit, lendsSocket: offer.lendsSocket)
     }
 }
 
 /// The placeholder end of an offered stream. The link reports the offer's outcome to the core.
-private final class OfferedEnd: StreamEnd {
+private final class PlaceholderStreamEnd: LocalStreamHandler {
     func receive(_ bytes: ByteBuffer) {}
     func receiveDatagram(_ bytes: ByteBuffer) {}
-    func receiveEnd() {}
+    func receiveEndOfStream() {}
     func receiveReset(_ reason: CloseReason) {}
     func becameSendable() {}
 }

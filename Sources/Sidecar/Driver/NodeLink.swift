@@ -10,7 +10,7 @@ import Workloads
 
 /// The backoff state while the node is unreachable.
 private struct NodeRetry {
-    var absence = NodeAbsence()
+    var absence = NodeStartBackoff()
     var request: Scheduled<Void>?
 }
 
@@ -40,16 +40,16 @@ final class NodeLink {
         switch event {
         case .connected:
             handleConnect()
-            driver.feed(.nodeConnected)
+            driver.submit(.nodeConnected)
         case .announcement(let bytes, let certificates):
-            driver.feed(.announcement(bytes, certificates: certificates))
-        case .tombstone(let bytes): driver.feed(.tombstone(bytes))
-        case .policy(let message): driver.feed(.nodePolicy(message))
+            driver.submit(.announcement(bytes, certificates: certificates))
+        case .tombstone(let bytes): driver.submit(.tombstone(bytes))
+        case .policy(let message): driver.submit(.nodePolicy(message))
         case .reachable(let endpoints, let relays, let zone):
             driver.sessions.setReachable(at: endpoints, relays: relays, zone: zone)
-        case .detours(let endpoints, let isOpen): driver.feed(.detours(endpoints, isOpen: isOpen))
+        case .detours(let endpoints, let isOpen): driver.submit(.detours(endpoints, isOpen: isOpen))
         case .callRequested(let sealed, let issuer, let endpoints):
-            driver.feed(.callRequested(sealed, issuerKeyID: issuer, endpoints: endpoints))
+            driver.submit(.callRequested(sealed, issuerKeyID: issuer, endpoints: endpoints))
         case .callWaits(let number, let endpoints): driver.sessions.connect(to: endpoints, number, .relayed)
         case .trust(let sequence):
             if sequence > driver.identity.credentials?.current.bundle.sequence ?? .max {
@@ -58,7 +58,7 @@ final class NodeLink {
         case .guestConnected(let host):
             if host != guestHost { driver.logger.info("connected to the domain through host \(host)") }
             (guestHost, hostLostAt) = (host, nil)
-            driver.feed(.nodeConnected)
+            driver.submit(.nodeConnected)
         case .guestDisconnected: hostLostAt = hostLostAt ?? .current()
         case .refused(let why): driver.logger.warning("mesh-node: \(why)")
         case .disconnected(let why):
@@ -79,7 +79,7 @@ final class NodeLink {
     private func handleDisconnect() {
         isConnected = false
         guard retry.request == nil, driver.stage != .stopping else { return }
-        let pause = retry.absence.pause(
+        let pause = retry.absence.nextDelay(
             isLaunching: driver.stage == .starting, chance: .random(in: 0...UInt64.max))
         let bound = NIOLoopBound(self, eventLoop: driver.loop)
         retry.request = driver.loop.scheduleTask(in: .nanoseconds(Int64(pause.nanoseconds))) {

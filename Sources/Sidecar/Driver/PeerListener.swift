@@ -19,7 +19,7 @@ final class PeerListener {
         return Array((near + node + relays + far).prefix(PeerListener.endpointsMaximum))
     }
     /// The endpoints to which a peer can open a reverse connection when this sidecar requests one.
-    var callable: [Endpoint] { isChosen ? own.filter { !$0.address.isLoopback } : node }
+    var callbackEndpoints: [Endpoint] { isChosen ? own.filter { !$0.address.isLoopback } : node }
     private let own: [Endpoint]
     /// The endpoints of the host's node, through which peers can reach this sidecar.
     private var node: [Endpoint] = []
@@ -29,7 +29,7 @@ final class PeerListener {
     private let isChosen: Bool
     private var isGiven = false
     private let acceptor: PeerAcceptor
-    private let called: (Int32, CallNumber) -> Void
+    private let called: (Int32, CallbackID) -> Void
     private let accept: (Int32) -> Void
     private let loop: any EventLoop
     /// A reference to this listener through which the acceptor thread delivers connections. Cleared on close.
@@ -44,7 +44,7 @@ final class PeerListener {
     ///     ownership of the socket.
     init(
         _ configuration: WorkloadConfiguration, on loop: any EventLoop, local: String? = nil,
-        called: @escaping (Int32, CallNumber) -> Void = { socket, _ in Socket.abort(socket) },
+        called: @escaping (Int32, CallbackID) -> Void = { socket, _ in Socket.abort(socket) },
         accept: @escaping (Int32) -> Void
     ) throws(SystemError) {
         var sockets: [(socket: Int32, endpoint: Endpoint)] = []
@@ -75,24 +75,24 @@ final class PeerListener {
         acceptor = PeerAcceptor(listeners) { socket in
             loop.execute {
                 guard let listener = owner.value else { return Socket.abort(socket) }
-                listener.take(socket)
+                listener.handleAccepted(socket)
             }
         }
         owner.value = self
     }
 
     /// Starts accepting connections from peers that know one of `keys`.
-    func use(_ keys: FirstFlightKeys) throws(SystemError) { try acceptor.use(keys) }
+    func acceptPeers(_ keys: FirstFlightKeys) throws(SystemError) { try acceptor.setKeys(keys) }
 
     /// Sets the node's endpoints and relays at which peers can reach this sidecar. The node passes their connections over the
     /// Unix socket at `path`.
     ///
     /// - Returns: whether the endpoints or relays have changed.
-    func isReached(at endpoints: [Endpoint], _ relays: [Endpoint], through path: String) -> Bool {
+    func updateNodeEndpoints(at endpoints: [Endpoint], _ relays: [Endpoint], through path: String) -> Bool {
         guard !isChosen else { return false }
         if !isGiven, !endpoints.isEmpty {
-            guard let giver = Socket.connectInTurn(to: path) else { return false }
-            acceptor.take(from: giver)
+            guard let giver = Socket.connectWaitingForBacklog(to: path) else { return false }
+            acceptor.receiveConnections(from: giver)
             isGiven = true
         }
         defer {
@@ -103,16 +103,16 @@ final class PeerListener {
     }
 
     /// Records that the node has disconnected, so that this listener reconnects when the next node reports its endpoints.
-    func nodeLeft() { isGiven = false }
+    func handleNodeDisconnect() { isGiven = false }
 
-    private func take(_ socket: Int32) {
-        acceptor.taken()
-        let flight = Socket.firstFlight(on: socket)
+    private func handleAccepted(_ socket: Int32) {
+        acceptor.releasePendingSlot()
+        let flight = Socket.peekFirstFlight(on: socket)
         let isCalled = flight?.preamble.pattern == .called
-        guard let flight, !isCalled || Socket.takeCalledFlight(from: socket) else {
+        guard let flight, !isCalled || Socket.consumeCallbackPreamble(from: socket) else {
             return Socket.abort(socket)
         }
-        if isCalled { called(socket, CallNumber(flight)) } else { accept(socket) }
+        if isCalled { called(socket, CallbackID(flight)) } else { accept(socket) }
     }
 
     func close() {
@@ -148,7 +148,8 @@ final class PeerListener {
     private static func advertised(_ endpoints: [Endpoint]) -> [Endpoint] {
         endpoints.flatMap { endpoint -> [Endpoint] in
             guard endpoint.address.bytes.allSatisfy({ $0 == 0 }) else { return [endpoint] }
-            return [Endpoint(IPAddress(v4: 0x7F00_0001), endpoint.port)] + HostAddresses.reached(at: endpoint)
+            return [Endpoint(IPAddress(v4: 0x7F00_0001), endpoint.port)]
+                + HostAddresses.reachableEndpoints(at: endpoint)
         }
     }
 }

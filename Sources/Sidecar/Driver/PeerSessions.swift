@@ -18,7 +18,7 @@ final class PeerSessions: PeerLinkDelegate {
     private(set) var links: [LinkID: PeerLink] = [:]
     private var acceptedLinkCount: UInt64 = 0
     /// The links that are waiting for a callee to open a reverse connection.
-    private var pendingCallbacks: [CallNumber: (link: LinkID, target: DialTarget)] = [:]
+    private var pendingCallbacks: [CallbackID: (link: LinkID, target: DialTarget)] = [:]
     private var handshakes = HandshakeSlots<LinkID>()
     /// The earliest time at which another failed handshake is logged. Until then, failures are only counted.
     private var nextHandshakeWarning = MonotonicTime(nanoseconds: 0)
@@ -47,16 +47,17 @@ final class PeerSessions: PeerLinkDelegate {
 
     /// Records how peers reach this host, and announces any change.
     func setReachable(at endpoints: [Endpoint], relays: [Endpoint], zone: Zone?) {
-        let endpointsChanged = listener?.isReached(at: endpoints, relays, through: driver.paths.callsSocket)
+        let endpointsChanged = listener?.updateNodeEndpoints(
+            at: endpoints, relays, through: driver.paths.callsSocket)
         let zoneChanged = zone != self.zone
         self.zone = zone
         if endpointsChanged == true || zoneChanged { reportEndpoints() }
     }
 
-    func handleNodeLoss() { listener?.nodeLeft() }
+    func handleNodeLoss() { listener?.handleNodeDisconnect() }
 
     func acceptPeers(using credentials: CredentialSource) throws(SystemError) {
-        try listener?.use(credentials.firstFlightKeys)
+        try listener?.acceptPeers(credentials.firstFlightKeys)
     }
 
     func closeLink(_ link: LinkID, _ reason: CloseReason) {
@@ -106,29 +107,29 @@ final class PeerSessions: PeerLinkDelegate {
 
     func linkEstablished(_ link: PeerLink, _ peer: SessionPeer) {
         driver.counters.handshakes += 1
-        handshakes.leave(link.id)
+        handshakes.remove(link.id)
         link.send(.finishesStreams)
         if !driver.router.isBorrowing { link.send(.borrows(false)) }
-        driver.feed(.linkEstablished(link.id, peer, link.path))
+        driver.submit(.linkEstablished(link.id, peer, link.path))
     }
 
     func linkRenewed(_ link: PeerLink, _ peer: SessionPeer) {
         driver.counters.handshakes += 1
-        driver.feed(.linkRenewed(link.id, peer))
+        driver.submit(.linkRenewed(link.id, peer))
     }
 
     func link(_ link: PeerLink, opened stream: StreamID, _ open: FlowOpen) {
-        driver.feed(.inboundOpen(driver.router.nextHandle(), link.id, stream, open))
+        driver.submit(.inboundOpen(driver.router.nextHandle(), link.id, stream, open))
     }
 
     func link(_ link: PeerLink, received frame: ControlFrame) {
-        driver.feed(.frame(link.id, frame))
+        driver.submit(.frame(link.id, frame))
     }
 
     func linkClosed(_ link: PeerLink, _ reason: CloseReason, detail: String) {
-        if handshakes.leave(link.id) { handshakeFailed(link, reason, detail) }
+        if handshakes.remove(link.id) { handshakeFailed(link, reason, detail) }
         guard links.removeValue(forKey: link.id) != nil else { return }
-        driver.feed(.linkClosed(link.id, reason, detail: detail))
+        driver.submit(.linkClosed(link.id, reason, detail: detail))
         driver.drainer.recordLoss(of: link.id, reason)
     }
 
@@ -144,9 +145,9 @@ final class PeerSessions: PeerLinkDelegate {
 
     func reportEndpoints() {
         guard let listener else { return }
-        driver.feed(
+        driver.submit(
             .listening(
-                listener.endpoints, relays: Set(listener.relays), callable: listener.callable,
+                listener.endpoints, relays: Set(listener.relays), callable: listener.callbackEndpoints,
                 zone: zone))
     }
 
@@ -156,19 +157,19 @@ final class PeerSessions: PeerLinkDelegate {
         var generator = SystemRandomNumberGenerator()
         let bytes = (0..<16).map { _ in UInt8.random(in: .min ... .max, using: &generator) }
         let ephemeral = X25519KeyPair(secret: .random())
-        guard let number = CallNumber(bytes),
-            let route = driver.core.callRoute(for: id, number, ephemeral: ephemeral, at: .current())
+        guard let number = CallbackID(bytes),
+            let route = driver.core.makeCallbackRequest(for: id, number, ephemeral: ephemeral, at: .current())
         else { return }
         pendingCallbacks[number] = (id, target)
-        driver.node.client.call(route)
+        driver.node.client.requestCallback(route)
     }
 
     /// Starts the handshake with a callee that has connected back on request.
-    private func handleCallback(_ socket: Int32, _ number: CallNumber) {
+    private func handleCallback(_ socket: Int32, _ number: CallbackID) {
         guard let call = pendingCallbacks.removeValue(forKey: number),
             let credential = driver.identity.credentials?.current
         else { return Socket.abort(socket) }
-        links[call.link] = PeerLink.begin(
+        links[call.link] = PeerLink.initiateOverCallback(
             id: call.link, target: call.target, credential: credential, over: socket, on: driver.socketEvents,
             delegate: self)
     }
@@ -176,13 +177,13 @@ final class PeerSessions: PeerLinkDelegate {
     // MARK: Reverse connections, as the callee
 
     /// Opens a reverse connection to a caller, directly or through its relay. The caller then starts the handshake.
-    func connect(to endpoints: [Endpoint], _ number: CallNumber, _ path: LinkPath) {
+    func connect(to endpoints: [Endpoint], _ number: CallbackID, _ path: LinkPath) {
         guard let endpoint = endpoints.first, driver.stage == .ready || driver.stage == .starting,
             let credential = driver.identity.credentials?.current
         else { return }
-        let flight = number.flight(of: credential.bundle.id, credential.discoveryKey)
+        let flight = number.firstFlight(of: credential.bundle.id, credential.discoveryKey)
         let timeout = TimeAmount.nanoseconds(Int64(Limits.callBackDuration.nanoseconds / 2))
-        DialledSocket.connect(to: endpoint, atMost: timeout, driver.socketEvents) { [self] outcome in
+        PendingConnect.connect(to: endpoint, atMost: timeout, driver.socketEvents) { [self] outcome in
             switch outcome {
             case .success(let socket):
                 // The send buffer of a new connection always has room for these bytes.
@@ -202,8 +203,8 @@ final class PeerSessions: PeerLinkDelegate {
     /// Each session gets a VERDICTS frame and then a PING, so every OPEN in flight arrives before the PONG. A peer may send the
     /// PONG before its core has processed the VERDICTS in the same packet, so a second PING follows. The launcher waits at most
     /// `Limits.leavingDuration` for the `left` message.
-    func leave(then done: @escaping () -> Void) {
-        driver.feed(.leaving)
+    func announceDeparture(then done: @escaping () -> Void) {
+        driver.submit(.leaving)
         let deadline = MonotonicTime.current() + Limits.leavingDuration
         ping(driver.core.callerLinks) { [self] in
             ping(driver.core.callerLinks) { [self] in awaitRecentFlows(until: deadline, done) }
@@ -229,7 +230,7 @@ final class PeerSessions: PeerLinkDelegate {
     /// new requests.
     private func awaitRecentFlows(until deadline: MonotonicTime, _ done: @escaping () -> Void) {
         let now = MonotonicTime.current()
-        guard now < deadline, driver.core.hasYoungFlow(at: now) else { return done() }
+        guard now < deadline, driver.core.hasRecentConnection(at: now) else { return done() }
         driver.loop.assumeIsolated().scheduleTask(in: .milliseconds(5)) { [self] in
             awaitRecentFlows(until: deadline, done)
         }

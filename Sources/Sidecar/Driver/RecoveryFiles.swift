@@ -22,7 +22,7 @@ final class RecoveryFiles {
         guard driver.launch.incarnation > 1,
             let bytes = FileBytes.read(policyPath, limit: Limits.smallFileBytesMaximum)
         else { return }
-        driver.feed(.policy(bytes))
+        driver.submit(.policy(bytes))
     }
 
     /// Saves the policy after the current event loop iteration, so that disk I/O can't delay closing revoked flows. A replacement
@@ -47,17 +47,17 @@ final class RecoveryFiles {
     func parse(policy bytes: [UInt8], as head: PolicyHead) {
         let bound = NIOLoopBound(self, eventLoop: driver.loop)
         let loop = driver.loop
-        let read: @Sendable () -> Result<ReadPolicy, PolicyError> = {
-            Result { () throws(PolicyError) in try ReadPolicy(canonical: bytes) }
+        let read: @Sendable () -> Result<ParsedPolicy, PolicyError> = {
+            Result { () throws(PolicyError) in try ParsedPolicy(canonical: bytes) }
         }
         do {
             try startThread(named: "mesh-policy") {
                 let result = read()
-                loop.execute { bound.value.driver.feed(.policyRead(result, as: head)) }
+                loop.execute { bound.value.driver.submit(.policyRead(result, as: head)) }
             }
         } catch {
             driver.logger.warning("cannot start a thread, parsing the policy on the event loop: \(error)")
-            driver.feed(.policyRead(read(), as: head))
+            driver.submit(.policyRead(read(), as: head))
         }
     }
 

@@ -69,7 +69,7 @@ final class PortPublisher {
                 }
                 return requestsPorts ? gatewaySockets.socket(of: line) : publishedSocket(for: line)
             }
-            portProxy.use(rules, adoptDatagramSockets(lines, sockets), closing: unused)
+            portProxy.applyRules(rules, adoptDatagramSockets(lines, sockets), closing: unused)
         } catch {
             driver.logger.error("cannot serve published ports: \(error)")
         }
@@ -84,7 +84,7 @@ final class PortPublisher {
                 requestsPorts ? gatewaySockets.socket(of: line) : publishedSockets.first(where: line.isServed)
             if let socket { closedPorts.append((line, socket)) }
         }
-        for id in clients.keys.sorted() { (driver.router.flows[id] as? any Association)?.expire() }
+        for id in clients.keys.sorted() { (driver.router.flows[id] as? any UDPAssociation)?.expire() }
         for socket in publishedDatagrams.keys {
             driver.socketEvents.unwatch(socket)
             close(socket)
@@ -111,14 +111,14 @@ final class PortPublisher {
             log: { logger.warning("\($0)") },
             report: { reports, arrivals in
                 loop.execute {
-                    if !reports.isEmpty { bound.value.driver.feed(.cameToPortProxy(reports)) }
+                    if !reports.isEmpty { bound.value.driver.submit(.cameToPortProxy(reports)) }
                     for arrival in arrivals { bound.value.acceptClient(arrival) }
                 }
             })
         if driver.program.processID != nil {
             // Ports that are published later get the remainder of the program's startup timeout.
             let left = UInt64(max(0, (driver.program.startupDeadline - .now()).nanoseconds))
-            portProxy.programRuns(timeout: MonotonicTime.current() + .init(nanoseconds: left))
+            portProxy.setStartupDeadline(timeout: MonotonicTime.current() + .init(nanoseconds: left))
         }
         return portProxy
     }
@@ -163,7 +163,7 @@ final class PortPublisher {
     func writeStatus(to json: inout JSONWriter) {
         let substitutes = substitutes.all
         guard !driver.core.portProxyRules.entries.isEmpty || !substitutes.isEmpty else { return }
-        let seen = portProxy?.look() ?? []
+        let seen = portProxy?.connectedClients() ?? []
         json.member("published", array: driver.core.portProxyRules.entries) { writer, entry in
             let publication = entry.publication
             writer.object {
@@ -225,8 +225,8 @@ final class PortPublisher {
         flow.isLendable = arrival.client.port != 0
         driver.router.insert(flow, as: flow.handle)
         clients[flow.handle] = OutsideClient(line: arrival.line) { [load = arrival.load] in load.add(-1) }
-        driver.feed(.clientCame(flow.handle, arrival.client, by: arrival.line))
-        flow.begin()
+        driver.submit(.clientCame(flow.handle, arrival.client, by: arrival.line))
+        flow.startWatching()
     }
 
     func removeClient(_ id: FlowHandle, _ reason: CloseReason) {
@@ -248,7 +248,7 @@ final class PortPublisher {
         return zip(lines, sockets).map { line, socket in
             guard socket >= 0, line.callee != nil, line.port.protocol == .udp else { return socket }
             let port = former.removeValue(forKey: socket) ?? PublishedDatagrams(socket, line, driver)
-            port.adopt(line)
+            port.updatePublication(line)
             publishedDatagrams[socket] = port
             return -1
         }

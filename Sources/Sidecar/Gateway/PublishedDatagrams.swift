@@ -33,31 +33,33 @@ final class PublishedDatagrams: SocketHandler {
         self.socket = socket
         self.line = line
         self.driver = driver
-        _ = driver.socketEvents.watchAll(SocketEvents.input, of: socket, for: self)
+        _ = driver.socketEvents.watchLevelTriggered(SocketEvents.input, of: socket, for: self)
     }
 
-    func adopt(_ line: Publication) {
+    func updatePublication(_ line: Publication) {
         self.line = line
         refused = []
     }
 
-    func ready(_ events: UInt32) {
+    func handleEvents(_ events: UInt32) {
         let room = driver.socketEvents.scratch
         for _ in 0..<64 {
             let count = mesh_receive_datagram(socket, room.baseAddress, room.count, &current)
             guard count >= 0 else { return }
-            guard let client = Endpoint(current), ends[client] != nil || admits(client) else { continue }
-            listener.received(ByteBuffer(bytes: room[..<count]), from: client)
+            guard let client = Endpoint(current), ends[client] != nil || isClientAllowed(client) else {
+                continue
+            }
+            listener.handleDatagram(ByteBuffer(bytes: room[..<count]), from: client)
         }
     }
 
-    private func admits(_ client: Endpoint) -> Bool {
+    private func isClientAllowed(_ client: Endpoint) -> Bool {
         let decision = driver.core.portProxyRules.decision(line, client: client.address)
         if !decision.isAllowed, refused.count < 1_024, refused.insert(client.address).inserted {
             let report = PortProxyReport(
                 .refused(decision.reason), client: client, port: ServicePort(line.target, .udp),
                 rule: decision.rule, callee: line.callee)
-            driver.feed(.cameToPortProxy([report]))
+            driver.submit(.cameToPortProxy([report]))
         }
         return decision.isAllowed
     }
@@ -72,7 +74,7 @@ extension PublishedDatagrams: DatagramOwner {
         ends[source] = current
         // The closure retains this object for the lifetime of the association.
         driver.ports.addClient(association.handle, of: line) { self.ends[source] = nil }
-        driver.feed(.clientCame(association.handle, source, by: line))
+        driver.submit(.clientCame(association.handle, source, by: line))
     }
 
     func flowEnded(_ flow: any WorkloadFlow, _ reason: CloseReason) { driver.router.flowEnded(flow, reason) }

@@ -36,10 +36,10 @@ final class BalancedConnections {
     }
 
     func openUpstream(_ stream: StreamID, for connection: StreamID, preferred: LinkID?) throws(HTTPFrame
-        .Malformed)
+        .MalformedFrameError)
     {
-        guard let link = service.link, stream.number % 2 == 0, !link.has(stream) else {
-            throw HTTPFrame.Malformed()
+        guard let link = service.link, stream.number % 2 == 0, !link.hasStream(stream) else {
+            throw HTTPFrame.MalformedFrameError()
         }
         let router: FlowRouter = driver.router
         let flow = BridgedFlow(
@@ -48,12 +48,12 @@ final class BalancedConnections {
             return flow.cut(.limit)
         }
         router.insertUpstream(flow)
-        driver.feed(.balancing(.upstreamRequested(flow.handle, connection: parent, preferred: preferred)))
+        driver.submit(.balancing(.upstreamRequested(flow.handle, connection: parent, preferred: preferred)))
     }
 
-    func recordExpiry(of request: String, _ reason: String, on connection: StreamID) {
+    func recordRequestTimeout(of request: String, _ reason: String, on connection: StreamID) {
         guard let id = handles[connection], records.take(at: .current()) else { return }
-        driver.feed(.balancing(.requestExpired(connection: id, request: request, reason: reason)))
+        driver.submit(.balancing(.requestExpired(connection: id, request: request, reason: reason)))
     }
 
     func contains(_ id: FlowHandle) -> Bool { streams[id] != nil }
@@ -61,7 +61,7 @@ final class BalancedConnections {
     /// Tells the core that a connection has ended, once the HTTP process releases it. The core retains it until then, because its
     /// last request may need an upstream after its socket has closed.
     func release(_ stream: StreamID) {
-        if let id = handles.removeValue(forKey: stream) { driver.feed(.flowEnded(id, .finished)) }
+        if let id = handles.removeValue(forKey: stream) { driver.submit(.flowEnded(id, .finished)) }
     }
 
     func releaseAll() { handles.keys.sorted().forEach(release) }
@@ -80,6 +80,6 @@ extension Driver {
     func setBalancer(_ state: SidecarCore.BalancerState) {
         guard launcher.protocolLevel >= LaunchProtocolLevel.balancing, !isGateway || workload == .gateway
         else { return }
-        feed(.balancing(.state(state)))
+        submit(.balancing(.state(state)))
     }
 }

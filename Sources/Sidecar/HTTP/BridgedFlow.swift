@@ -13,7 +13,7 @@ import Transport
 
 final class BridgedFlow: ConnectionFlow {
     /// Receives the events of the stream to the HTTP process.
-    private final class ProcessEnd: StreamEnd {
+    private final class ProcessEnd: LocalStreamHandler {
         private let flow: BridgedFlow
 
         init(_ flow: BridgedFlow) { self.flow = flow }
@@ -22,7 +22,7 @@ final class BridgedFlow: ConnectionFlow {
         func receiveComplete() { flow.flush() }
         func receiveDatagram(_ bytes: ByteBuffer) {}
 
-        func receiveEnd() {
+        func receiveEndOfStream() {
             flow.hasProcessEnded = true
             flow.flush()
         }
@@ -90,7 +90,7 @@ final class BridgedFlow: ConnectionFlow {
     private func flush() {
         while isLinkReady, let link, let bytes = output.popFirst() {
             sentByteCount &+= bytes.readableBytes
-            process.consumed(bytes.readableBytes, on: processStream)
+            process.reportConsumed(bytes.readableBytes, on: processStream)
             isLinkReady = link.write(bytes, on: stream)
         }
         guard hasProcessEnded, !hasSentEnd, isLinkReady, let link else { return }
@@ -104,9 +104,9 @@ final class BridgedFlow: ConnectionFlow {
         let (left, now): (Int, MonotonicTime) = (undeliveredByteCount, .current())
         // Without a link, keep waiting regardless of the deadline, because the core limits the wait for a callee.
         if left > 0, link == nil || resetDeadline?.check(left, at: now) == nil,
-            let pause = resetDeadline?.pause(at: now)
+            let pause = resetDeadline?.nextCheckDelay(at: now)
         {
-            return events.later(after: pause) { [self] in resetWhenDelivered() }
+            return events.schedule(after: pause) { [self] in resetWhenDelivered() }
         }
         link?.reset(stream, .workloadReset)
         end(.workloadReset)
@@ -136,13 +136,13 @@ final class BridgedFlow: ConnectionFlow {
 
     func receiveComplete() {
         guard isProcessReady, owedCredit > 0 else { return }
-        link?.consumed(owedCredit, on: stream)
+        link?.reportConsumed(owedCredit, on: stream)
         owedCredit = 0
     }
 
     func receiveDatagram(_ bytes: ByteBuffer) {}
 
-    func receiveEnd() {
+    func receiveEndOfStream() {
         hasPeerEnded = true
         process.finish(processStream)
         if hasSentEnd { end(.finished) }

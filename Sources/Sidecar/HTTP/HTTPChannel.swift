@@ -30,7 +30,7 @@ final class HTTPChannel: HTTPFrameSink, SocketHandler, TurnHandler {
         self.events = events
         self.delegate = delegate
         Socket.set(.sendBuffer, to: 1 << 20, on: socket)
-        guard events.watchAll(SocketEvents.input, of: socket, for: self) else {
+        guard events.watchLevelTriggered(SocketEvents.input, of: socket, for: self) else {
             let error = SystemError("epoll_ctl")
             close()
             throw error
@@ -42,7 +42,7 @@ final class HTTPChannel: HTTPFrameSink, SocketHandler, TurnHandler {
         frame.write(to: &output)
         guard !isFlushScheduled else { return }
         isFlushScheduled = true
-        events.atTurnsEnd(self)
+        events.scheduleAtEndOfTurn(self)
     }
 
     func endTurn() {
@@ -59,10 +59,10 @@ final class HTTPChannel: HTTPFrameSink, SocketHandler, TurnHandler {
         output.compact(keeping: 1 << 20)
         guard wantsRoom != (output.readableBytes > 0) else { return }
         wantsRoom.toggle()
-        events.change(socket, to: SocketEvents.input | (wantsRoom ? SocketEvents.output : 0))
+        events.changeEvents(socket, to: SocketEvents.input | (wantsRoom ? SocketEvents.output : 0))
     }
 
-    func ready(_ happened: UInt32) {
+    func handleEvents(_ happened: UInt32) {
         if happened & SocketEvents.output != 0 { flush() }
         var isOpen: Bool = true
         let count: Int = input.writeWithUnsafeMutableBytes(minimumWritableBytes: SocketEvents.turnBytes) {
@@ -93,7 +93,7 @@ final class HTTPChannel: HTTPFrameSink, SocketHandler, TurnHandler {
     }
 
     private func close() {
-        events.forget(socket)
+        events.removeHandler(socket)
         Glibc.close(socket)
         socket = -1
     }

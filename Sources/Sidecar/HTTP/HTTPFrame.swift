@@ -17,7 +17,7 @@ enum HTTPFrame {
     /// Resets the stream. Buffered data is dropped, unless the reason's `allowsDelivery` is true.
     case reset(UInt32, CloseReason)
 
-    struct Malformed: Error {}
+    struct MalformedFrameError: Error {}
 
     private static let headerBytes: Int = 9
 
@@ -45,12 +45,12 @@ enum HTTPFrame {
     }
 
     /// Consumes and returns the next frame, or returns nil if it is incomplete.
-    static func read(from input: inout UnsafeRawBufferPointer) throws(Malformed) -> HTTPFrame? {
+    static func read(from input: inout UnsafeRawBufferPointer) throws(MalformedFrameError) -> HTTPFrame? {
         guard input.count >= headerBytes else { return nil }
         let kind: UInt8 = input[0]
         let stream = UInt32(bigEndian: input.loadUnaligned(fromByteOffset: 1, as: UInt32.self))
         let number = Int(UInt32(bigEndian: input.loadUnaligned(fromByteOffset: 5, as: UInt32.self)))
-        guard kind <= 4, number <= Limits.httpFrameBytesMaximum else { throw Malformed() }
+        guard kind <= 4, number <= Limits.httpFrameBytesMaximum else { throw MalformedFrameError() }
         let end: Int = headerBytes + (kind <= 1 ? number : 0)
         guard end <= input.count else { return nil }
         let bytes = UnsafeRawBufferPointer(rebasing: input[headerBytes..<end])
@@ -61,7 +61,9 @@ enum HTTPFrame {
         case 2: return .credit(stream, number)
         case 3: return .end(stream)
         default:
-            guard let reason = UInt8(exactly: number).flatMap(CloseReason.init) else { throw Malformed() }
+            guard let reason = UInt8(exactly: number).flatMap(CloseReason.init) else {
+                throw MalformedFrameError()
+            }
             return .reset(stream, reason)
         }
     }

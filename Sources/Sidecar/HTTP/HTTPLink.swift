@@ -7,20 +7,20 @@ import Transport
 /// The sidecar's end of the streams to its HTTP process. A flow uses it like a session with a peer.
 final class HTTPLink: StreamLink {
     private final class Stream {
-        let end: any StreamEnd
+        let end: any LocalStreamHandler
         var window: Int = Limits.httpWindowBytes
         /// The number of consumed bytes for which credit hasn't been returned to the HTTP process yet.
         var consumed: Int = 0
         var hasSentEnd: Bool = false
         var hasReceivedEnd: Bool = false
 
-        init(_ end: any StreamEnd) { self.end = end }
+        init(_ end: any LocalStreamHandler) { self.end = end }
     }
 
     private let channel: any HTTPFrameSink
     private var streams: [HTTPStreamKey: Stream] = [:]
     /// The stream of the most recent data frames. Its frames are flushed together, before another stream's frame needs a buffer.
-    private var receiver: (id: UInt32, end: any StreamEnd)?
+    private var receiver: (id: UInt32, end: any LocalStreamHandler)?
     private var lastStream: UInt32 = .max
 
     init(_ channel: any HTTPFrameSink) { self.channel = channel }
@@ -30,9 +30,11 @@ final class HTTPLink: StreamLink {
         return StreamID(number: lastStream)
     }
 
-    func attach(_ end: any StreamEnd, to id: StreamID) { streams[HTTPStreamKey(id.number)] = Stream(end) }
+    func attach(_ end: any LocalStreamHandler, to id: StreamID) {
+        streams[HTTPStreamKey(id.number)] = Stream(end)
+    }
 
-    func has(_ id: StreamID) -> Bool { streams[HTTPStreamKey(id.number)] != nil }
+    func hasStream(_ id: StreamID) -> Bool { streams[HTTPStreamKey(id.number)] != nil }
 
     // MARK: Sending to the HTTP process
 
@@ -56,7 +58,7 @@ final class HTTPLink: StreamLink {
         }
     }
 
-    func consumed(_ count: Int, on id: StreamID) {
+    func reportConsumed(_ count: Int, on id: StreamID) {
         guard let stream = streams[HTTPStreamKey(id.number)] else { return }
         stream.consumed += count
         guard stream.consumed >= Limits.httpWindowBytes / 4 else { return }
@@ -92,7 +94,7 @@ final class HTTPLink: StreamLink {
             guard let stream = streams[HTTPStreamKey(id)] else { return }
             stream.hasReceivedEnd = true
             if stream.hasSentEnd { streams[HTTPStreamKey(id)] = nil }
-            stream.end.receiveEnd()
+            stream.end.receiveEndOfStream()
         case .reset(let id, let reason):
             streams.removeValue(forKey: HTTPStreamKey(id))?.end.receiveReset(
                 reason == .workloadReset ? reason : .protocolError)

@@ -63,7 +63,7 @@ final class HTTPService: HTTPChannelDelegate {
             failure = "\(error)"
             return channelEnded()
         }
-        driver.socketEvents.later(after: Self.startTimeout) { [self, weak channel] in
+        driver.socketEvents.schedule(after: Self.startTimeout) { [self, weak channel] in
             if channel != nil, channel === self.channel, processID == nil { driver.setBalancer(.unavailable) }
         }
     }
@@ -85,11 +85,12 @@ final class HTTPService: HTTPChannelDelegate {
             }
             driver.logger.warning(
                 "balancing by connection for a minute, because the HTTP process cannot start\(reason)")
-            return driver.socketEvents.later(after: .seconds(60)) { [self] in driver.setBalancer(.stopped) }
+            return driver.socketEvents.schedule(after: .seconds(60)) { [self] in driver.setBalancer(.stopped)
+            }
         }
         driver.fail("the process that serves http ports has exited" + reason)
         let isRepeated: Bool = restarts > 1 && MonotonicTime.current() - startedAt < .seconds(1)
-        driver.socketEvents.later(after: .milliseconds(isRepeated ? 500 : 10)) { [self] in start() }
+        driver.socketEvents.schedule(after: .milliseconds(isRepeated ? 500 : 10)) { [self] in start() }
     }
 
     func send(_ command: HTTPCommand) { channel?.send(.message(command.encoded)) }
@@ -104,7 +105,7 @@ final class HTTPService: HTTPChannelDelegate {
 
     func receiveComplete() { link?.receiveComplete() }
 
-    private func handle(_ report: HTTPReport) throws(HTTPFrame.Malformed) {
+    private func handle(_ report: HTTPReport) throws(HTTPFrame.MalformedFrameError) {
         switch report {
         case .started(HTTPReport.version, let process):
             processID = process
@@ -113,7 +114,7 @@ final class HTTPService: HTTPChannelDelegate {
         case .started:
             let problem: String = "the installed mesh-sidecar is a different release from the running sidecar"
             failure = problem
-            guard ports != nil else { throw HTTPFrame.Malformed() }
+            guard ports != nil else { throw HTTPFrame.MalformedFrameError() }
             // Exit, so that the launcher replaces this sidecar with the installed release.
             driver.fail(problem)
             exit(1)
@@ -121,20 +122,22 @@ final class HTTPService: HTTPChannelDelegate {
         case .counted(let grant, let rule, let counts): try ports?.add(counts, grant: grant, rule: rule)
         case .refused(let origin, let request, let refusal, let isEnforced):
             try ports?.record(refusal, of: request, from: origin, isEnforced: isEnforced)
-        case .revoked(.flow(let number)): driver.feed(.requestRevoked(FlowHandle(number: number)))
+        case .revoked(.flow(let number)): driver.submit(.requestRevoked(FlowHandle(number: number)))
         case .revoked(.published(let number)): driver.ports.portProxy?.revoke(number)
         case .synced(let backlog):
-            guard syncsAnswered < syncsSent else { throw HTTPFrame.Malformed() }
+            guard syncsAnswered < syncsSent else { throw HTTPFrame.MalformedFrameError() }
             answerSync(backlog: Int(backlog))
         case .open(let stream, let connection, let preferred):
             try balanced.openUpstream(
                 StreamID(number: stream), for: StreamID(number: connection), preferred: preferred)
         case .released(let connection): balanced.release(StreamID(number: connection))
-        case .summary(let summary, let route): driver.feed(.balancing(.summary(summary, route: route)))
+        case .summary(let summary, let route): driver.submit(.balancing(.summary(summary, route: route)))
         case .retried(let count): retries &+= count
         case .expired(let connection, let request, let reason):
             expiredCount += 1
-            if let connection { balanced.recordExpiry(of: request, reason, on: StreamID(number: connection)) }
+            if let connection {
+                balanced.recordRequestTimeout(of: request, reason, on: StreamID(number: connection))
+            }
         }
     }
 
@@ -148,7 +151,7 @@ final class HTTPService: HTTPChannelDelegate {
         syncsSent += 1
         waiting[position] = completion
         send(.sync(measuresBacklog: measuresBacklog))
-        driver.socketEvents.later(after: .milliseconds(500)) { [self] in
+        driver.socketEvents.schedule(after: .milliseconds(500)) { [self] in
             waiting.removeValue(forKey: position)?(nil)
         }
     }

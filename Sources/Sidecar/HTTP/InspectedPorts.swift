@@ -17,8 +17,8 @@ final class InspectedPorts {
     private let driver: Driver
     private unowned let service: HTTPService
     /// The grants that have been sent to the current HTTP process, indexed by grant number.
-    private var grants: [(subject: RequestSubject, grant: RequestGrant)] = []
-    private var numbers: [RequestSubject: Int] = [:]
+    private var grants: [(subject: RequestConnectionInfo, grant: RequestGrant)] = []
+    private var numbers: [RequestConnectionInfo: Int] = [:]
     private var grantsEpoch: DecisionEpoch?
 
     init(_ driver: Driver, _ service: HTTPService) {
@@ -27,7 +27,7 @@ final class InspectedPorts {
         sockets = InspectedSockets(events: driver.socketEvents)
     }
 
-    func attach(_ network: SidecarNetwork) {
+    func attachNetwork(_ network: SidecarNetwork) {
         do {
             pairs = try LoopbackPairs(
                 sockets: driver.sockets, kind: network.datapath == .veth ? .meshTCP : .workloadTCP)
@@ -49,9 +49,9 @@ final class InspectedPorts {
 
     /// Like `bridge`, but returns a socket, for a connection passed by the caller's sidecar, which can be spliced only to a socket.
     func socket(inPlaceOf program: Int32, of flow: FlowHandle) -> Int32? {
-        guard let pair = pairs?.make() else { return refuse([program]) }
+        guard let pair = pairs?.make() else { return abortSockets([program]) }
         guard let (link, caller) = inspect(program, of: flow) else {
-            return refuse([pair.caller, pair.inspected])
+            return abortSockets([pair.caller, pair.inspected])
         }
         sockets.add(pair.inspected, of: .flow(flow.number), isProgram: false, to: link, caller)
         return pair.caller
@@ -66,14 +66,15 @@ final class InspectedPorts {
             }
             guard
                 let (link, caller) = inspect(
-                    program, .published(number), RequestSubject(peer: .outside, port: port), from: client)
+                    program, .published(number), RequestConnectionInfo(peer: .outside, port: port),
+                    from: client)
             else { return Socket.abort(socket) }
             sockets.add(socket, of: .published(number), isProgram: false, to: link, caller)
         }
     }
 
     private func inspect(_ program: Int32, of flow: FlowHandle) -> (link: HTTPLink, caller: StreamID)? {
-        guard let origin = driver.core.origin(of: flow) else { return refuse([program]) }
+        guard let origin = driver.core.origin(of: flow) else { return abortSockets([program]) }
         return inspect(
             program, .flow(flow.number), origin.subject, from: origin.source)
     }
@@ -81,13 +82,13 @@ final class InspectedPorts {
     /// Registers a connection with the HTTP process, and returns the stream for the caller's data. Resets the socket and returns
     /// nil if the process is down.
     private func inspect(
-        _ program: Int32, _ id: HTTPConnectionID, _ subject: RequestSubject, from source: Endpoint
+        _ program: Int32, _ id: HTTPConnectionID, _ subject: RequestConnectionInfo, from source: Endpoint
     )
         -> (link: HTTPLink, caller: StreamID)?
     {
         guard let link = service.link else {
             driver.counters.refusedConnections += 1
-            return refuse([program])
+            return abortSockets([program])
         }
         let number: Int = numbers[subject] ?? grants.count
         if number == grants.count {
@@ -104,14 +105,14 @@ final class InspectedPorts {
         return (link, caller)
     }
 
-    private func refuse<Result>(_ descriptors: [Int32]) -> Result? {
+    private func abortSockets<Result>(_ descriptors: [Int32]) -> Result? {
         descriptors.forEach(Socket.abort)
         return nil
     }
 
     // MARK: Grants
 
-    private func grant(for subject: RequestSubject) -> RequestGrant {
+    private func grant(for subject: RequestConnectionInfo) -> RequestGrant {
         driver.core.grant(for: subject, at: .current())
     }
 
@@ -132,22 +133,22 @@ final class InspectedPorts {
 
     // MARK: Reports
 
-    func add(_ counts: RequestCounts, grant number: Int, rule: String) throws(HTTPFrame.Malformed) {
-        guard grants.indices.contains(number) else { throw HTTPFrame.Malformed() }
+    func add(_ counts: RequestCounts, grant number: Int, rule: String) throws(HTTPFrame.MalformedFrameError) {
+        guard grants.indices.contains(number) else { throw HTTPFrame.MalformedFrameError() }
         metrics.add(
             counts, peer: grants[number].grant.caller, port: grants[number].subject.port.port, rule: rule)
     }
 
     func record(_ refusal: RequestRefusal, of request: String, from origin: HTTPOrigin, isEnforced: Bool)
-        throws(HTTPFrame.Malformed)
+        throws(HTTPFrame.MalformedFrameError)
     {
-        guard grants.indices.contains(origin.grant) else { throw HTTPFrame.Malformed() }
-        let subject: RequestSubject = grants[origin.grant].subject
+        guard grants.indices.contains(origin.grant) else { throw HTTPFrame.MalformedFrameError() }
+        let subject: RequestConnectionInfo = grants[origin.grant].subject
         let refused = RefusedRequest(
             peer: subject.peer.workload, source: origin.source, port: subject.port, request: request,
             refusal: refusal, isEnforced: isEnforced)
         let flow: FlowHandle? =
             if case .flow(let number) = origin.id { FlowHandle(number: number) } else { nil }
-        driver.feed(.requestRefused(refused, on: flow))
+        driver.submit(.requestRefused(refused, on: flow))
     }
 }

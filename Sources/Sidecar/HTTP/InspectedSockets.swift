@@ -36,7 +36,7 @@ final class InspectedSockets: FlowOwner {
         owners[socket.handle] = id
         link.attach(socket, to: stream)
         socket.join(link, stream)
-        socket.begin()
+        socket.startWatching()
     }
 
     /// Resets a connection that has lost its authorization, without relying on the HTTP process.

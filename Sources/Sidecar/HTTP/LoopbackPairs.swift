@@ -23,7 +23,7 @@ final class LoopbackPairs: @unchecked Sendable {
     init(sockets: NamespaceThread, kind: SocketKind) throws(SystemError) {
         self.sockets = sockets
         self.kind = kind
-        let listener: Int32 = try sockets.take(kind)
+        let listener: Int32 = try sockets.takeSocket(kind)
         self.listener = listener
         // Accepted sockets inherit these options. SO_REUSEPORT is off because with `slirp` the program shares this namespace, and
         // must not bind the port.
@@ -48,7 +48,7 @@ final class LoopbackPairs: @unchecked Sendable {
 
     /// Returns a new pair of non-blocking sockets that reset on close, or nil if descriptors or ports are exhausted.
     func make() -> (caller: Int32, inspected: Int32)? {
-        guard let socket = try? sockets.take(kind) else { return nil }
+        guard let socket = try? sockets.takeSocket(kind) else { return nil }
         Self.prepare(socket)
         guard let accepted = lock.withLock({ connect(socket) }) else {
             close(socket)

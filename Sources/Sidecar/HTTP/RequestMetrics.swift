@@ -71,7 +71,7 @@ struct RequestMetrics {
         let series: [(key: Key, value: RequestCounts)] = totals.sorted {
             ($0.key.peer, $0.key.port, $0.key.rule) < ($1.key.peer, $1.key.port, $1.key.rule)
         }
-        text.family("mesh_http_requests_total", .counter, "Requests to HTTP ports, by their outcome.") {
+        text.addFamily("mesh_http_requests_total", .counter, "Requests to HTTP ports, by their outcome.") {
             family in
             for (key, counts) in series {
                 for (outcome, count) in zip(RequestOutcome.allCases, counts.outcomes) where count > 0 {
@@ -79,7 +79,7 @@ struct RequestMetrics {
                 }
             }
         }
-        text.family(
+        text.addFamily(
             "mesh_http_response_seconds", .histogram,
             "Time from a request's headers to its response's headers."
         ) { family in

@@ -40,7 +40,9 @@ final class CallerPorts {
     /// Returns the association to which a datagram from the workload's TAP device is a reply.
     ///
     /// - Parameter orAnyPort: whether to accept a reply from a different port than the one that was addressed.
-    func framed(from source: Endpoint, to destination: Endpoint, orAnyPort: Bool) -> InboundAssociation? {
+    func associationForReply(from source: Endpoint, to destination: Endpoint, orAnyPort: Bool)
+        -> InboundAssociation?
+    {
         let all = associations(from: source)
         return all.first { $0.destination == destination } ?? (orAnyPort ? all.last : nil)
     }

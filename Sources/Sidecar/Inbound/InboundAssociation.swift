@@ -16,7 +16,7 @@ import Transport
 /// Only the response to a datagram shows whether anything is listening. If a datagram to the workload's own address is refused
 /// before any reply has arrived, it is resent to 127.0.0.1 in the workload's namespace, and then over IPv6. If all routes refuse
 /// it, or a refusal comes later, the association is closed and the peer's workload is notified.
-final class InboundAssociation: SocketHandler, Association {
+final class InboundAssociation: SocketHandler, UDPAssociation {
     let handle: FlowHandle
     private var routes: ArraySlice<WorkloadRoute>
     /// Returns the fallback routes. Nil once they have been moved into `routes`.
@@ -67,7 +67,7 @@ final class InboundAssociation: SocketHandler, Association {
         guard let route = routes.popFirst() else { return false }
         var kind = route.kind
         kind.use = .datagrams
-        let socket = try sockets.take(kind)
+        let socket = try sockets.takeSocket(kind)
         let shares = kind.location == .mesh && !callerPorts.isTaken(from: route.source, to: route.destination)
         if shares { Socket.set(.reuseAddress, on: socket) }
         let hasOwnPort = Socket.bind(socket, to: route.datagramSource) == 0
@@ -81,7 +81,7 @@ final class InboundAssociation: SocketHandler, Association {
             throw SystemError("udp to \(route.destination)", code: code)
         }
         self.socket = DeliverySocket(socket, isIPv6: kind.isIPv6)
-        guard self.socket != nil, events.watchAll(SocketEvents.input, of: socket, for: self) else {
+        guard self.socket != nil, events.watchLevelTriggered(SocketEvents.input, of: socket, for: self) else {
             let failure = SystemError("udp to \(route.destination)")
             closeSocket()
             throw failure
@@ -90,7 +90,7 @@ final class InboundAssociation: SocketHandler, Association {
         target = route.destination.port
         if shares, hasOwnPort {
             source = route.source
-            if callerPorts.add(self, from: route.source) { narrow() }
+            if callerPorts.add(self, from: route.source) { connectToDestination() }
         }
         return true
     }
@@ -106,7 +106,7 @@ final class InboundAssociation: SocketHandler, Association {
 
     /// Connects the socket to its destination, so that another socket on the same source port receives everything except that
     /// destination's replies.
-    func narrow() {
+    func connectToDestination() {
         if let socket, let destination { _ = Socket.connect(socket.descriptor, to: destination) }
     }
 
@@ -114,7 +114,7 @@ final class InboundAssociation: SocketHandler, Association {
         if let source { callerPorts.remove(self, from: source) }
         source = nil
         guard let socket = socket.take() else { return }
-        events.forget(socket.descriptor)
+        events.removeHandler(socket.descriptor)
         close(socket.descriptor)
     }
 
@@ -125,13 +125,14 @@ final class InboundAssociation: SocketHandler, Association {
 
     // MARK: Receiving from the workload
 
-    func ready(_ happened: UInt32) {
+    func handleEvents(_ happened: UInt32) {
         let room: UnsafeMutableRawBufferPointer = events.scratch
         // Limit the batch, so that other sockets get a turn.
         for _ in 0..<64 {
             switch socket?.receive(into: room) {
-            case .datagram(let count, let port)?: answer(ByteBuffer(bytes: room[..<count]), fromPort: port)
-            case .refused?: return refused()
+            case .datagram(let count, let port)?:
+                forwardReply(ByteBuffer(bytes: room[..<count]), fromPort: port)
+            case .refused?: return handleRefusal()
             case .nothing?, nil:
                 if happened & SocketEvents.failed != 0 { socket?.clearErrors() }
                 return
@@ -139,7 +140,7 @@ final class InboundAssociation: SocketHandler, Association {
         }
     }
 
-    func answer(_ bytes: ByteBuffer, fromPort port: UInt16) {
+    func forwardReply(_ bytes: ByteBuffer, fromPort port: UInt16) {
         guard !isOver, let destination else { return }
         if port != destination.port, !others.contains(port) {
             guard others.count < Limits.answeringPortsMaximum else { return }
@@ -151,7 +152,7 @@ final class InboundAssociation: SocketHandler, Association {
     }
 
     /// Handles a port-unreachable error: retries on the next route if the workload hasn't replied yet, or else closes the association.
-    private func refused() {
+    private func handleRefusal() {
         guard let again = unanswered, (try? open()) == true else {
             link?.reset(stream, .workloadRefused)
             return end(.workloadRefused)
@@ -171,7 +172,7 @@ final class InboundAssociation: SocketHandler, Association {
         if let target { frames(Array(bytes.readableBytesView), target) }
     }
 
-    func datagramsFollow(ofPort port: UInt16) {
+    func setDatagramPort(ofPort port: UInt16) {
         target = port == destination?.port || others.contains(port) ? port : nil
     }
 
@@ -184,10 +185,10 @@ final class InboundAssociation: SocketHandler, Association {
         let isSent: Bool = bytes.withUnsafeReadableBytes {
             socket.send($0, to: Endpoint(destination.address, target))
         }
-        if !isSent { refused() }
+        if !isSent { handleRefusal() }
     }
 
-    func receiveEnd() { receiveReset(.finished) }
+    func receiveEndOfStream() { receiveReset(.finished) }
 
     func receiveReset(_ reason: CloseReason) {
         guard !isOver else { return }

@@ -11,7 +11,7 @@ import Workloads
 /// Queries the kernel for the program's listeners and connections.
 final class ProgramSockets {
     private let driver: Driver
-    private lazy var ownPorts = OwnPorts(sockets: driver.sockets, events: driver.socketEvents)
+    private lazy var ownPorts = SelfConnectionRelay(sockets: driver.sockets, events: driver.socketEvents)
     /// The sock_diag socket, created on first use.
     private var cachedDiagSocket: Int32?
     private(set) var processID: Int32?
@@ -21,28 +21,28 @@ final class ProgramSockets {
     init(_ driver: Driver) { self.driver = driver }
 
     /// Reports the program's listening ports to the core. Does nothing before the program has started.
-    func findPorts() {
+    func reportListeningPorts() {
         guard processID != nil, !driver.drainer.isDraining, driver.core.configuration.servesDetectedPorts
         else {
             return
         }
         do throws(SystemError) {
             let own = driver.core.ownAddress
-            let twin = driver.core.ownAddress.flatMap { driver.core.ipv6Twin(of: $0) }
-            let found = try listeningSockets(hasDatagrams: driver.core.configuration.findsDatagramPorts)
+            let twin = driver.core.ownAddress.flatMap { driver.core.ipv6Equivalent(of: $0) }
+            let found = try listeningSockets(hasDatagrams: driver.core.configuration.discoversUDPPorts)
                 .compactMap {
                     (listener: mesh_listener) -> ProgramListener? in
                     let isLocal = listener.is_loopback != 0
                     // Skip UDP sockets bound to other addresses, which are this sidecar's own delivery sockets.
                     guard let kind = FlowProtocol(rawValue: listener.protocol),
-                        kind == .tcp || isLocal || listener.place.isReachable(own: own, twin: twin),
+                        kind == .tcp || isLocal || listener.listeningScope.isReachable(own: own, twin: twin),
                         !isLocal || listener.is_connected == 0
                     else { return nil }
                     return ProgramListener(
                         ServicePort(listener.port, kind), isLocal: isLocal,
                         isConnected: listener.is_connected != 0)
                 }
-            driver.feed(.listens(found))
+            driver.submit(.listens(found))
         } catch {
             driver.logger.error("cannot detect the program's ports: \(error); list them in serves")
         }
@@ -64,7 +64,7 @@ final class ProgramSockets {
 
     private func diagSocket() throws(SystemError) -> Int32 {
         if let cachedDiagSocket { return cachedDiagSocket }
-        let socket = try driver.sockets.take(.diagnosis)
+        let socket = try driver.sockets.takeSocket(.diagnosis)
         cachedDiagSocket = socket
         return socket
     }
@@ -80,7 +80,7 @@ final class ProgramSockets {
     /// Reports to the core whether a port is open; an unknown state counts as open. Uses only the kernel's
     /// table, because a test connection would be the program's first, or displace a real one.
     func probe(_ port: ServicePort) {
-        driver.feed(.probed(port, isUp: port.protocol != .tcp || isListening(for: port) != false))
+        driver.submit(.probed(port, isUp: port.protocol != .tcp || isListening(for: port) != false))
     }
 
     func probeServedPorts() {
@@ -90,7 +90,7 @@ final class ProgramSockets {
     }
 
     /// Starts the startup timeout for a `--beside` program, which may already be running or may start once the sidecar is ready.
-    func expectBeside() {
+    func awaitBesideProgram() {
         startupDeadline = .now() + .nanoseconds(Int64(Limits.startTimeout.nanoseconds))
         probeServedPorts()
     }
@@ -112,11 +112,11 @@ final class ProgramSockets {
         guard let listening = try? listeningSockets(hasDatagrams: false),
             listening.count < Limits.listenersMaximum
         else { return nil }
-        let place = driver.core.place(of: port)
+        let place = driver.core.localDestination(of: port)
         let twin: IPAddress? =
-            driver.isBeside ? .loopbackV6 : place.address.flatMap { driver.core.ipv6Twin(of: $0) }
+            driver.isBeside ? .loopbackV6 : place.address.flatMap { driver.core.ipv6Equivalent(of: $0) }
         return listening.contains {
-            $0.port == place.port && $0.place.isReachable(own: place.address, twin: twin)
+            $0.port == place.port && $0.listeningScope.isReachable(own: place.address, twin: twin)
         }
     }
 
@@ -129,20 +129,20 @@ final class ProgramSockets {
         return mesh_takes_datagram(socket, &datagram) != 0
     }
 
-    /// Lets the program reach its own served port as peers do, even if it listens on 127.0.0.1 or `serves`
+    /// Lets the program reach its own served port as peers do, even if it listens on 127.0.0.1 or `servedPorts`
     /// maps the port.
     func handleSelfDial(_ dialled: Endpoint) {
         let port = ServicePort(dialled.port, .tcp)
-        findPorts()
+        reportListeningPorts()
         let isPublished = driver.core.configuration.publish.contains {
             $0.callee == nil && $0.target == port.port
         }
-        guard driver.stage == .ready, driver.core.serves.contains(port) || isPublished,
+        guard driver.stage == .ready, driver.core.servedPorts.contains(port) || isPublished,
             isListening(for: port) == true
         else { return }
         do {
-            try ownPorts.expect(
-                at: dialled, leadingTo: driver.core.place(of: port).port,
+            try ownPorts.expectConnection(
+                at: dialled, leadingTo: driver.core.localDestination(of: port).port,
                 isHTTP: driver.core.configuration.isHTTP(port))
         } catch {
             driver.logger.warning(
@@ -153,7 +153,7 @@ final class ProgramSockets {
     func handleStart(of process: Int32) {
         processID = process
         startupDeadline = .now() + .nanoseconds(Int64(Limits.startTimeout.nanoseconds))
-        findPorts()
+        reportListeningPorts()
     }
 
     /// Returns the number of bytes still queued in the exited program's sockets, or nil if the kernel can't be queried.
@@ -164,7 +164,9 @@ final class ProgramSockets {
 }
 
 extension mesh_listener {
-    fileprivate var place: ListeningScope { ListeningScope(endpoint.address, isIPv6Only: is_ipv6_only != 0) }
+    fileprivate var listeningScope: ListeningScope {
+        ListeningScope(endpoint.address, isIPv6Only: is_ipv6_only != 0)
+    }
 
     fileprivate var endpoint: Endpoint {
         let bytes = withUnsafeBytes(of: address) { Array($0.prefix(Int(address_size))) }

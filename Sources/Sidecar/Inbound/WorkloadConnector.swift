@@ -67,12 +67,12 @@ final class WorkloadConnector {
         }
         guard .now() < retryDeadline || !triedRest else { return complete(.failed(.workloadRefused)) }
         let bound = NIOLoopBound(self, eventLoop: loop)
-        retry = loop.scheduleTask(in: refusalDelay) { bound.value.startAgain() }
+        retry = loop.scheduleTask(in: refusalDelay) { bound.value.retryAllRoutes() }
         quickRetries -= 1
         if quickRetries < 0 { refusalDelay = min(refusalDelay * 2, .milliseconds(100)) }
     }
 
-    private func startAgain() {
+    private func retryAllRoutes() {
         round += 1
         routes = allRoutes.first[...]
         triedRest = false
@@ -122,7 +122,7 @@ final class WorkloadConnector {
 
     /// Connects over `route` from `source`. Returns nil if that source endpoint is unavailable.
     private func open(_ route: WorkloadRoute, from source: Endpoint) throws(SystemError) -> Attempt? {
-        let socket = try sockets.take(route.kind)
+        let socket = try sockets.takeSocket(route.kind)
         Socket.resetOnClose(socket)
         var code = Socket.bind(socket, to: source)
         if code == 0 {
@@ -144,10 +144,10 @@ final class WorkloadConnector {
     private func wait(for socket: Int32, _ route: WorkloadRoute, delay: TimeAmount) {
         pending = socket
         let bound = NIOLoopBound(self, eventLoop: loop)
-        retry = loop.scheduleTask(in: delay) { bound.value.ask(socket, route, delay: delay) }
+        retry = loop.scheduleTask(in: delay) { bound.value.recheckConnection(socket, route, delay: delay) }
     }
 
-    private func ask(_ socket: Int32, _ route: WorkloadRoute, delay: TimeAmount) {
+    private func recheckConnection(_ socket: Int32, _ route: WorkloadRoute, delay: TimeAmount) {
         pending = -1
         switch Socket.connect(socket, to: route.destination) {
         case 0, EISCONN: complete(.connected(socket))

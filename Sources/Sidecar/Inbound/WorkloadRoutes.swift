@@ -20,12 +20,16 @@ struct WorkloadRoute {
     }
 
     /// Returns a route from the caller's virtual IP, in the mesh-side namespace, to the workload's own address.
-    static func own(_ address: IPAddress, from source: Endpoint, to port: UInt16) -> WorkloadRoute {
+    static func viaMeshNamespace(_ address: IPAddress, from source: Endpoint, to port: UInt16)
+        -> WorkloadRoute
+    {
         route(.mesh, from: source, to: address, port)
     }
 
     /// Returns a route within the workload's namespace, from a local address that represents the caller.
-    static func local(_ address: IPAddress, from source: Endpoint, to port: UInt16) -> WorkloadRoute {
+    static func viaWorkloadNamespace(_ address: IPAddress, from source: Endpoint, to port: UInt16)
+        -> WorkloadRoute
+    {
         route(.workload, from: source, to: address, port)
     }
 
@@ -53,12 +57,13 @@ struct WorkloadRoutes {
     /// Creates the routes to a `--beside` program, which shares the sidecar's network namespace.
     init(beside port: UInt16, from source: IPAddress) {
         first = [
-            .local(
+            .viaWorkloadNamespace(
                 IPAddress(v4: 0x7F00_0001), from: Endpoint(BesideMode.sourceAddress(for: source), 0), to: port
             )
         ]
         rest = {
-            var route: WorkloadRoute = .local(.loopbackV6, from: Endpoint(.loopbackV6, 0), to: port)
+            var route: WorkloadRoute = .viaWorkloadNamespace(
+                .loopbackV6, from: Endpoint(.loopbackV6, 0), to: port)
             // The route is optional, because many containers have no IPv6.
             route.isOptional = true
             return [route]
@@ -76,14 +81,16 @@ struct WorkloadRoutes {
         to port: UInt16, own: IPAddress?, from source: Endpoint, or localSource: Endpoint, isVeth: Bool,
         ipv6: @escaping (IPAddress) -> IPAddress?
     ) {
-        let loopback = WorkloadRoute.local(IPAddress(v4: 0x7F00_0001), from: localSource, to: port)
+        let loopback = WorkloadRoute.viaWorkloadNamespace(
+            IPAddress(v4: 0x7F00_0001), from: localSource, to: port)
         guard let own else {
             first = [loopback]
             return
         }
         let usual: WorkloadRoute =
             isVeth
-            ? .own(own, from: source, to: port) : .local(own, from: localSource, to: port)
+            ? .viaMeshNamespace(own, from: source, to: port)
+            : .viaWorkloadNamespace(own, from: localSource, to: port)
         first = [usual, loopback]
         caller = source
         rest = {
@@ -91,8 +98,8 @@ struct WorkloadRoutes {
                 let localFrom = ipv6(localSource.address)
             else { return [] }
             return [
-                .own(own, from: Endpoint(from, source.port), to: port),
-                .local(.loopbackV6, from: Endpoint(localFrom, localSource.port), to: port),
+                .viaMeshNamespace(own, from: Endpoint(from, source.port), to: port),
+                .viaWorkloadNamespace(.loopbackV6, from: Endpoint(localFrom, localSource.port), to: port),
             ]
         }
     }

@@ -13,7 +13,7 @@ import Workloads
 /// immediately.
 final class HostResolver {
     /// The result of querying the host's name servers for DNS records.
-    enum Records: Sendable {
+    enum RecordsResult: Sendable {
         /// The name server's complete response message.
         case response([UInt8])
         /// The name that /etc/hosts has for an address.
@@ -47,22 +47,22 @@ final class HostResolver {
 
     /// Resolves `host` to IPv4 addresses, and calls `completion` on the event loop.
     func lookUp(_ host: String, usesSearchList: Bool = true, completion: @escaping (NameLookup) -> Void) {
-        ask({ HostResolver.addresses(of: host, usesSearchList) }, orElse: .failure, completion)
+        runOnThread({ HostResolver.addresses(of: host, usesSearchList) }, orElse: .failure, completion)
     }
 
     /// Performs a reverse lookup of `address`, provided that the kernel's routes place it in one of `scopes`.
     func records(
         of address: IPAddress, name: String, type: UInt16, in scopes: Set<AddressScope>,
-        completion: @escaping (Records) -> Void
+        completion: @escaping (RecordsResult) -> Void
     ) {
-        ask({ HostResolver.records(of: address, name, type, scopes) }, orElse: .failure, completion)
+        runOnThread({ HostResolver.records(of: address, name, type, scopes) }, orElse: .failure, completion)
     }
 
-    func records(of name: String, type: UInt16, completion: @escaping (Records) -> Void) {
-        ask({ HostResolver.records(of: name, type) }, orElse: .failure, completion)
+    func records(of name: String, type: UInt16, completion: @escaping (RecordsResult) -> Void) {
+        runOnThread({ HostResolver.records(of: name, type) }, orElse: .failure, completion)
     }
 
-    func ask<CommandOutput: Sendable>(
+    func runOnThread<CommandOutput: Sendable>(
         _ question: @escaping @Sendable () -> CommandOutput, orElse failure: CommandOutput,
         _ completion: @escaping (CommandOutput) -> Void
     ) {
@@ -129,7 +129,7 @@ final class HostResolver {
 
     private static func records(
         of address: IPAddress, _ name: String, _ type: UInt16, _ scopes: Set<AddressScope>
-    ) -> Records {
+    ) -> RecordsResult {
         guard let scope = scope(of: address) else { return .failure }
         guard scopes.contains(scope) else { return .noSuchName }
         if type == DNSQuestion.Kind.ptr.rawValue, let known = hostsFile.name(of: address) {
@@ -150,7 +150,7 @@ final class HostResolver {
         }
     }
 
-    private static func records(of name: String, _ type: UInt16) -> Records {
+    private static func records(of name: String, _ type: UInt16) -> RecordsResult {
         // Leave the buffer uninitialized, so that its pages use no memory while the lookup waits.
         let response: UnsafeMutableBufferPointer<UInt8> = .allocate(capacity: Limits.dnsResponseBytesMaximum)
         defer { response.deallocate() }

@@ -12,11 +12,11 @@ import Workloads
 
 /// Receives the workload's DNS queries, passes them to the sidecar core, and sends the core's responses.
 final class NameService {
-    typealias Ask = (QueryID, NameQuestion) -> Void
+    typealias QueryHandler = (QueryID, NameQuestion) -> Void
 
     private let loop: any EventLoop
-    private let ask: Ask
-    private var waiting = WaitingQuestions<Reply>()
+    private let ask: QueryHandler
+    private var waiting = PendingDNSQueries<Reply>()
     private var pairs = PairedQuestions()
     private var channels: [any Channel] = []
     /// The loopback endpoints on which this server listens in the workload's own network namespace.
@@ -32,7 +32,7 @@ final class NameService {
         case frames(Endpoint, ([UInt8]) -> Void)
 
         /// The endpoint of the querying resolver. Nil with `slirp`, which supports only one address family.
-        var asker: Endpoint? {
+        var clientEndpoint: Endpoint? {
             switch self {
             case .datagram(_, let address): Endpoint(address)
             case .stream(let channel): channel.remoteAddress.flatMap { Endpoint($0) }
@@ -40,9 +40,9 @@ final class NameService {
             }
         }
 
-        var origin: WaitingQuestions<Reply>.Origin {
+        var origin: PendingDNSQueries<Reply>.Origin {
             switch self {
-            case .datagram: .datagram(asker)
+            case .datagram: .datagram(clientEndpoint)
             case .stream(let channel): .connection(ObjectIdentifier(channel))
             case .frames(let source, _): .datagram(source)
             }
@@ -52,7 +52,7 @@ final class NameService {
     /// The address of Docker's embedded DNS server, which some images hard-code in their configs.
     private static let dockerAddress = IPAddress(v4: 0x7F00_000B)
 
-    init(loop: any EventLoop, ask: @escaping Ask) {
+    init(loop: any EventLoop, ask: @escaping QueryHandler) {
         self.loop = loop
         self.ask = ask
     }
@@ -101,7 +101,7 @@ final class NameService {
         DatagramBootstrap(group: loop)
             .channelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
-                    try channel.pipeline.syncOperations.addHandler(DatagramQuestions(bound.value))
+                    try channel.pipeline.syncOperations.addHandler(UDPQueryHandler(bound.value))
                 }
             }
             .withBoundSocket(datagrams)
@@ -112,7 +112,7 @@ final class NameService {
                     guard bound.value.connectionCount < Limits.nameConnectionsMaximum else {
                         throw ChannelError.operationUnsupported
                     }
-                    try channel.pipeline.syncOperations.addHandler(StreamQuestions(bound.value))
+                    try channel.pipeline.syncOperations.addHandler(TCPQueryHandler(bound.value))
                 }
             }
             .withBoundSocket(streams)
@@ -122,7 +122,7 @@ final class NameService {
     private static func bind(
         _ kind: SocketKind, _ endpoint: Endpoint, _ sockets: NamespaceThread
     ) throws(SystemError) -> Int32 {
-        let socket = try sockets.take(kind)
+        let socket = try sockets.takeSocket(kind)
         let code = Socket.bind(socket, to: endpoint)
         guard code == 0 else {
             close(socket)
@@ -140,7 +140,7 @@ final class NameService {
                     guard bound.value.connectionCount < Limits.nameConnectionsMaximum else {
                         throw ChannelError.operationUnsupported
                     }
-                    try channel.pipeline.syncOperations.addHandler(StreamQuestions(bound.value))
+                    try channel.pipeline.syncOperations.addHandler(TCPQueryHandler(bound.value))
                 }
             }
             .withConnectedSocket(socket)
@@ -151,7 +151,7 @@ final class NameService {
 
     /// Handles a DNS query. A malformed one gets an error, or is dropped if it can't be answered. Queries beyond the limit fail
     /// immediately.
-    func received(_ message: [UInt8], _ reply: Reply) {
+    func handleQuery(_ message: [UInt8], _ reply: Reply) {
         let question: DNSQuestion
         do {
             question = try DNSQuestion(reading: message)
@@ -169,7 +169,7 @@ final class NameService {
             case .ptr: .ptr
             case nil: .other
             }
-        let isPaired = reply.asker.map { pairs.isPaired(kind, question.name, from: $0) } ?? false
+        let isPaired = reply.clientEndpoint.map { pairs.isPaired(kind, question.name, from: $0) } ?? false
         let asked = NameQuestion(kind: kind, name: question.name, type: question.type, isPaired: isPaired)
         switch waiting.add(asked, of: .init(origin: reply.origin, message: question, reply: reply)) {
         case .new(let query): ask(query, asked)
@@ -196,7 +196,7 @@ final class NameService {
     }
 
     /// Answers a query with the result from the host's name servers.
-    func answer(_ query: QueryID, _ records: HostResolver.Records) {
+    func answer(_ query: QueryID, _ records: HostResolver.RecordsResult) {
         finish(query) { question in
             switch records {
             case .hostName(let name): question.answer(pointer: name)
@@ -210,7 +210,7 @@ final class NameService {
 
     /// Responds to every client that is waiting for `query`. `response` builds each client's message, and returns nil for SERVFAIL.
     private func finish(_ query: QueryID, response: (DNSQuestion) -> [UInt8]?) {
-        for asker in waiting.take(query) {
+        for asker in waiting.complete(query) {
             let message: [UInt8] =
                 response(asker.message) ?? asker.message.answer(code: DNSCode.serverFailure)
             switch asker.reply {
@@ -240,11 +240,11 @@ final class NameService {
 
     fileprivate func connectionEnded(_ channel: any Channel) {
         connectionCount -= 1
-        waiting.removeAskers(from: Reply.stream(channel).origin)
+        waiting.removeClients(from: Reply.stream(channel).origin)
     }
 }
 
-private final class DatagramQuestions: ChannelInboundHandler {
+private final class UDPQueryHandler: ChannelInboundHandler {
     typealias InboundIn = AddressedEnvelope<ByteBuffer>
 
     private unowned let service: NameService
@@ -253,7 +253,7 @@ private final class DatagramQuestions: ChannelInboundHandler {
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         let envelope = unwrapInboundIn(data)
-        service.received(
+        service.handleQuery(
             Array(envelope.data.readableBytesView), .datagram(context.channel, envelope.remoteAddress))
     }
 
@@ -262,7 +262,7 @@ private final class DatagramQuestions: ChannelInboundHandler {
 }
 
 /// Reads length-prefixed DNS queries from a TCP connection (RFC 1035 §4.2.2).
-final class StreamQuestions: ChannelInboundHandler {
+final class TCPQueryHandler: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
 
     private unowned let service: NameService
@@ -290,7 +290,7 @@ final class StreamQuestions: ChannelInboundHandler {
         {
             unread.moveReaderIndex(forwardBy: 2)
             let message = unread.readBytes(length: Int(length)) ?? []
-            service.received(message, .stream(context.channel))
+            service.handleQuery(message, .stream(context.channel))
         }
         unread.discardReadBytes()
     }

@@ -13,11 +13,11 @@ final class WorkloadDNS {
         guard driver.identity.credentials != nil else {
             return pendingQueries.append(.nameQuery(query, question))
         }
-        driver.feed(.nameQuery(query, question))
+        driver.submit(.nameQuery(query, question))
     }
     private lazy var resolver = HostResolver(loop: driver.loop, runningMaximum: lookupsMaximum) {
         [unowned self] in
-        noteRefusedLookup()
+        recordRefusedLookup()
     }
     private var refusedLookupCount: UInt64 = 0
     private var nextWarning = MonotonicTime(nanoseconds: 0)
@@ -32,7 +32,7 @@ final class WorkloadDNS {
     /// The maximum number of concurrent lookups. Each opens up to three sockets, and flows need descriptors too.
     private var lookupsMaximum: Int { min(Limits.resolutionsMaximum, driver.counters.descriptorsMaximum / 4) }
 
-    private func noteRefusedLookup() {
+    private func recordRefusedLookup() {
         refusedLookupCount += 1
         let now = MonotonicTime.current()
         guard now >= nextWarning else { return }
@@ -46,7 +46,7 @@ final class WorkloadDNS {
 
     func lookUp(_ host: String) {
         resolver.lookUp(host, usesSearchList: driver.core.usesSearchList(for: host)) { [unowned self] in
-            driver.feed(.lookedUp(host, $0))
+            driver.submit(.lookedUp(host, $0))
         }
     }
 
@@ -62,10 +62,10 @@ final class WorkloadDNS {
         }
     }
 
-    private func finish(_ query: QueryID, _ records: HostResolver.Records) {
+    private func finish(_ query: QueryID, _ records: HostResolver.RecordsResult) {
         server.answer(query, records)
-        driver.noteWork()
+        driver.recordActivity()
     }
 
-    func flushPendingQueries() { for query in exchange(&pendingQueries, with: []) { driver.feed(query) } }
+    func flushPendingQueries() { for query in exchange(&pendingQueries, with: []) { driver.submit(query) } }
 }

@@ -7,7 +7,7 @@ enum HeldDialReader {
     private static let batch = 64
 
     /// Returns the newly queued packets, each with the ID by which it is released.
-    static func next(_ descriptor: Int32) -> [HeldPacket] {
+    static func readPackets(_ descriptor: Int32) -> [HeldPacket] {
         var packets: [HeldPacket] = []
         var found = mesh_held_dial()
         while packets.count < batch, mesh_next_held_dial(descriptor, &found) == 1 {

@@ -81,39 +81,40 @@ final class NamespaceThread: Sendable {
     func start(hasNetwork: Bool = true, sharesNetwork: Bool = false) throws(SystemError) {
         if sharesNetwork { stock.open(keepingReady: false) }
         try startThread(named: "mesh-namespaces") {
-            if !hasNetwork { Confinement.stayOnHost() }
+            if !hasNetwork { Confinement.restrictEventLoopThread() }
             self.run(in: sharesNetwork ? .workload : nil)
         }
     }
 
     /// Returns an unbound, non-blocking socket from the pool. The caller takes ownership.
-    func take(_ kind: SocketKind) throws(SystemError) -> Int32 { try stock.take(kind) }
+    func takeSocket(_ kind: SocketKind) throws(SystemError) -> Int32 { try stock.take(kind) }
 
     // MARK: Running on the namespace threads
 
     private func run(in first: SocketKind.Location?) {
         let clock = mesh_clock_step_descriptor()
-        var sources = [launcher, first.map(stock.requests) ?? -1, clock, -1, -1, -1].map(Poll.Source.input)
+        var sources = [launcher, first.map(stock.refillDescriptor) ?? -1, clock, -1, -1, -1].map(
+            Poll.Source.input)
         var location: SocketKind.Location? = first
         while true {
             guard Poll.wait(for: &sources) != .failed else {
                 return report(.failed("\(SystemError("poll"))"))
             }
-            if sources[2].isReady, stepped(clock) { report(.clockStepped) }
+            if sources[2].isReady, hasClockJumped(clock) { report(.clockStepped) }
             // Report refusals before launcher messages, because a refused program may have exited, and the launcher's message
             // then stops the sidecar.
             if sources[5].isReady, sources[5].descriptor >= 0 {
-                report(.dialsRefused(RefusalReader.next(sources[5].descriptor)))
+                report(.dialsRefused(RefusalReader.readRefusals(sources[5].descriptor)))
             }
             if sources[0].isReady, !receive(&location, &sources) { sources[0] = .input(-1) }
             if sources[3].isReady, sources[3].descriptor >= 0 {
-                report(.dialsHeld(HeldDialReader.next(sources[3].descriptor)))
+                report(.dialsHeld(HeldDialReader.readPackets(sources[3].descriptor)))
             }
             if sources[4].isReady, sources[4].descriptor >= 0 {
-                report(.packetsHeld(HeldDialReader.next(sources[4].descriptor)))
+                report(.packetsHeld(HeldDialReader.readPackets(sources[4].descriptor)))
             }
             guard let location else { continue }
-            sources[1].descriptor = stock.requests(location)
+            sources[1].descriptor = stock.refillDescriptor(location)
             if sources[1].isReady { stock.drainRequests(location) }
             stock.refill(location)
         }
@@ -122,7 +123,7 @@ final class NamespaceThread: Sendable {
     /// The main loop of the second thread, which enters `namespace` and keeps its socket pool filled.
     private func serve(_ location: SocketKind.Location, in namespace: Int32) {
         guard enter(location, namespace) else { return }
-        var sources = [Poll.Source.input(stock.requests(location))]
+        var sources = [Poll.Source.input(stock.refillDescriptor(location))]
         while true {
             stock.refill(location)
             guard Poll.wait(for: &sources) != .failed else {
@@ -138,7 +139,7 @@ final class NamespaceThread: Sendable {
         // Build the error only on failure, because doing so would add a millisecond to every launch.
         let failure = result == 0 ? nil : SystemError("setns(\(location))")
         close(namespace)
-        Confinement.stayInNamespace()
+        Confinement.restrictNamespaceThread()
         if let failure { report(.failed("\(failure)")) }
         return failure == nil
     }
@@ -164,7 +165,8 @@ final class NamespaceThread: Sendable {
             var tap: Int32?
             switch message {
             case .network(let network):
-                location = try adopt(Array(descriptors.prefix(count)), network, &sources[5].descriptor)
+                location = try enterNamespaces(
+                    Array(descriptors.prefix(count)), network, &sources[5].descriptor)
                 tap = network.hasTAP ? descriptors[count - 1] : nil
             case .published, .kept, .port: tap = count == 1 ? descriptors[0] : nil
             case .dials: sources[3].descriptor = count == 1 ? descriptors[0] : -1
@@ -182,7 +184,7 @@ final class NamespaceThread: Sendable {
     ///
     /// - Parameter refusals: set to the socket of `RefusalReader`, which must exist before the program starts.
     /// - Returns: the namespace that this thread is now in.
-    private func adopt(
+    private func enterNamespaces(
         _ descriptors: [Int32], _ network: SidecarNetwork, _ refusals: inout Int32
     ) throws(SystemError) -> SocketKind.Location {
         let hasMesh = network.datapath == .veth
@@ -206,7 +208,7 @@ final class NamespaceThread: Sendable {
         return location
     }
 
-    private func stepped(_ clock: Int32) -> Bool {
+    private func hasClockJumped(_ clock: Int32) -> Bool {
         var expirations: UInt64 = 0
         return read(clock, &expirations, 8) < 0 && errno == ECANCELED
     }
@@ -286,10 +288,12 @@ private final class SocketPool: @unchecked Sendable {
         }
     }
 
-    private func bell(_ location: SocketKind.Location) -> WakeupPipe { location == .mesh ? mesh : workload }
+    private func wakeupPipe(_ location: SocketKind.Location) -> WakeupPipe {
+        location == .mesh ? mesh : workload
+    }
 
     /// Returns the descriptor that becomes readable when the thread of that namespace should refill the pool.
-    func requests(_ location: SocketKind.Location) -> Int32 { bell(location).hearing }
+    func refillDescriptor(_ location: SocketKind.Location) -> Int32 { wakeupPipe(location).hearing }
 
     /// Enables the pool. If `keepingReady` is true, mesh-side TCP sockets are created before the first request.
     func open(keepingReady: Bool) {
@@ -328,12 +332,12 @@ private final class SocketPool: @unchecked Sendable {
 
     func drainRequests(_ location: SocketKind.Location) {
         var bytes = [UInt8](repeating: 0, count: 64)
-        while read(requests(location), &bytes, bytes.count) > 0 {}
+        while read(refillDescriptor(location), &bytes, bytes.count) > 0 {}
     }
 
     /// Creates sockets until the pool reaches its targets. The lock isn't held during system calls.
     func refill(_ location: SocketKind.Location) {
-        while let kind = lock.withLock({ opened ? lowest(location) : nil }) {
+        while let kind = lock.withLock({ opened ? mostDepletedKind(location) : nil }) {
             do {
                 let socket = try SocketMaker.make(kind)
                 lock.withLock {
@@ -351,7 +355,7 @@ private final class SocketPool: @unchecked Sendable {
     }
 
     /// Returns the kind below its target that has the fewest sockets, because the event loop may be waiting for an empty kind.
-    private func lowest(_ location: SocketKind.Location) -> SocketKind? {
+    private func mostDepletedKind(_ location: SocketKind.Location) -> SocketKind? {
         var best: (kind: SocketKind, count: Int)?
         for (kind, level) in levels where kind.location == location {
             let count = sockets[kind]?.count ?? 0
@@ -362,6 +366,6 @@ private final class SocketPool: @unchecked Sendable {
 
     private func wake(_ location: SocketKind.Location) {
         var byte: UInt8 = 0
-        _ = write(bell(location).ringing, &byte, 1)
+        _ = write(wakeupPipe(location).ringing, &byte, 1)
     }
 }

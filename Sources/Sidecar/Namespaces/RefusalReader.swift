@@ -15,7 +15,7 @@ enum RefusalReader {
     static func open(_ range: MeshRange) -> Int32 { mesh_refused_dials(range.first) }
 
     /// Returns the new refusals, without duplicates. The kernel drops any that arrive faster than they are read.
-    static func next(_ socket: Int32) -> [RefusedDial] {
+    static func readRefusals(_ socket: Int32) -> [RefusedDial] {
         var dials: [RefusedDial] = []
         var bytes = [UInt8](repeating: 0, count: 128)
         for _ in 0..<readsMaximum where dials.count < batch {

@@ -20,7 +20,7 @@ final class CalleeWait {
         let since = waitingSince ?? .now()
         waitingSince = since
         let timeout =
-            switch max(driver.core.acquaintance, driver.core.audience) {
+            switch max(driver.core.calleeDiscovery, driver.core.subscriberDiscovery) {
             case .complete: MonotonicTime.Duration.seconds(0)
             case .unannounced: Limits.calleeAnnouncementTimeout
             case .meeting: Limits.calleeMeetingTimeout

@@ -44,7 +44,7 @@ final class DatagramListener: ChannelInboundHandler {
     /// Binds the socket. The kernel accepts datagrams for the endpoint as soon as this returns.
     func open(_ sockets: NamespaceThread, on loop: any EventLoop) throws(SystemError) {
         let kind = SocketKind(location: .mesh, use: .datagrams, isIPv6: endpoint.address.isV6)
-        let socket = try sockets.take(kind)
+        let socket = try sockets.takeSocket(kind)
         // Allow address reuse, because a delivery socket may be bound to the same port if the peer also sends from it (`CallerPorts`).
         Socket.set(.reuseAddress, on: socket)
         let code = Socket.bind(socket, to: endpoint)
@@ -102,10 +102,10 @@ final class DatagramListener: ChannelInboundHandler {
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         let envelope = unwrapInboundIn(data)
-        if let source = Endpoint(envelope.remoteAddress) { received(envelope.data, from: source) }
+        if let source = Endpoint(envelope.remoteAddress) { handleDatagram(envelope.data, from: source) }
     }
 
-    func received(_ bytes: ByteBuffer, from source: Endpoint) {
+    func handleDatagram(_ bytes: ByteBuffer, from source: Endpoint) {
         if let guest = guests[source] { return guest.send(bytes, to: endpoint.port) }
         guard isServed else { return owner.holdUnserved(bytes, from: source, to: endpoint) }
         guard !isSilenced(source) else { return }
@@ -122,7 +122,7 @@ final class DatagramListener: ChannelInboundHandler {
 
     // MARK: Associations
 
-    fileprivate func answer(_ bytes: ByteBuffer, to source: Endpoint) {
+    fileprivate func sendReply(_ bytes: ByteBuffer, to source: Endpoint) {
         if let answers { return answers(Array(bytes.readableBytesView), source) }
         // A workload that reads too slowly loses datagrams, as it would without a mesh.
         guard let address = source.socketAddress else { return }
@@ -136,15 +136,17 @@ final class DatagramListener: ChannelInboundHandler {
 
     fileprivate func flush() { context?.flush() }
 
-    fileprivate func admit(_ guest: OutboundAssociation, from source: Endpoint) { guests[source] = guest }
+    fileprivate func addGuest(_ guest: OutboundAssociation, from source: Endpoint) { guests[source] = guest }
 
-    fileprivate func dismiss(_ guest: OutboundAssociation, from source: Endpoint) {
+    fileprivate func removeGuest(_ guest: OutboundAssociation, from source: Endpoint) {
         guard guests[source] === guest else { return }
         guests[source] = nil
         removeIfUnused()
     }
 
-    fileprivate func ended(_ flow: FlowHandle, from source: Endpoint, silencedUntil: MonotonicTime?) {
+    fileprivate func handleAssociationEnd(
+        _ flow: FlowHandle, from source: Endpoint, silencedUntil: MonotonicTime?
+    ) {
         guard draining.remove(flow) == nil else { return removeIfUnused() }
         associations[source] = nil
         if let silencedUntil, silenced.count < Limits.associationsMaximum {
@@ -179,7 +181,7 @@ protocol DatagramOwner: FlowOwner {
 }
 
 /// A UDP association from one port of the workload to one port of a peer.
-final class OutboundAssociation: Association {
+final class OutboundAssociation: UDPAssociation {
     let handle: FlowHandle
     private let source: Endpoint
     /// The reference is strong because an association can outlive the owner's reference to its listener.
@@ -230,10 +232,10 @@ final class OutboundAssociation: Association {
     func receiveDatagram(_ bytes: ByteBuffer) {
         guard !isOver else { return }
         lastUse = MonotonicTime.current()
-        answering?.answer(bytes, to: source)
+        answering?.sendReply(bytes, to: source)
     }
 
-    func datagramsFollow(ofPort port: UInt16) {
+    func setDatagramPort(ofPort port: UInt16) {
         guard !isOver, port != listener.endpoint.port else {
             answering = listener
             return
@@ -242,7 +244,7 @@ final class OutboundAssociation: Association {
         guard answering == nil, others.count < Limits.answeringPortsMaximum,
             let other = owner.listener(forGuestsAt: Endpoint(listener.endpoint.address, port))
         else { return }
-        other.admit(self, from: source)
+        other.addGuest(self, from: source)
         others[port] = other
         answering = other
     }
@@ -252,7 +254,7 @@ final class OutboundAssociation: Association {
         for other in others.values { other.flush() }
     }
 
-    func receiveEnd() { receiveReset(.finished) }
+    func receiveEndOfStream() { receiveReset(.finished) }
 
     func receiveReset(_ reason: CloseReason) {
         guard !isOver else { return }
@@ -285,11 +287,12 @@ final class OutboundAssociation: Association {
         isOver = true
         link = nil
         held = []
-        for other in others.values { other.dismiss(self, from: source) }
+        for other in others.values { other.removeGuest(self, from: source) }
         others = [:]
         answering = nil
         let now = MonotonicTime.current()
-        listener.ended(handle, from: source, silencedUntil: reason.isDecision ? now + .seconds(1) : nil)
+        listener.handleAssociationEnd(
+            handle, from: source, silencedUntil: reason.isPersistentDenial ? now + .seconds(1) : nil)
         if reason == .workloadRefused {
             owner.sendPortUnreachable(source: source, destination: listener.endpoint)
         }
@@ -298,7 +301,7 @@ final class OutboundAssociation: Association {
 
 extension CloseReason {
     /// Whether an immediate retry would fail for the same reason.
-    fileprivate var isDecision: Bool {
+    fileprivate var isPersistentDenial: Bool {
         switch self {
         case .policy, .expiry, .revocation, .lease, .limit, .protocolError, .untrusted, .lock, .freshness,
             .unrecorded:

@@ -74,13 +74,13 @@ final class DialInterceptor {
         lastHeldDial += 1
         let id = HeldDialID(number: lastHeldDial)
         heldDials[id] = release
-        driver.feed(.dialHeld(id, dial))
+        driver.submit(.dialHeld(id, dial))
     }
 
     func releaseDial(_ id: HeldDialID) { heldDials.removeValue(forKey: id)?() }
 
     /// Handles the connection attempts that the kernel has queued on the `veth` datapath.
-    func handleHeld(_ dials: [HeldPacket]) {
+    func handleQueuedDials(_ dials: [HeldPacket]) {
         for packet in dials {
             guard let dial = RefusedDial(sent: packet.bytes) else {
                 driver.launcher.send(.goOn(packet.number))
@@ -96,11 +96,11 @@ final class DialInterceptor {
         for packet in packets {
             var passes = true
             if let sent = SentPacket(packet.bytes), sent.isICMP {
-                passes = driver.core.passesPing(to: sent.destination)
-                driver.feed(.pinged(sent.destination))
+                passes = driver.core.allowsPing(to: sent.destination)
+                driver.submit(.pinged(sent.destination))
             } else if let dial = RefusedDial(sent: packet.bytes) {
                 if dial.flowProtocol == .udp {
-                    driver.feed(.dialRefused(dial))
+                    driver.submit(.dialRefused(dial))
                 } else {
                     driver.program.handleSelfDial(dial.destination)
                 }
@@ -111,9 +111,9 @@ final class DialInterceptor {
 
     /// Handles connection attempts that the kernel has refused. If the kernel can't queue them, the callee is still queried so
     /// that a retry can succeed.
-    func handleRefused(_ dials: [RefusedDial]) {
+    func handleRefusedDials(_ dials: [RefusedDial]) {
         for dial in dials {
-            driver.feed(.dialRefused(dial))
+            driver.submit(.dialRefused(dial))
             if !kernelHoldsDials { hold(dial) {} }
         }
     }

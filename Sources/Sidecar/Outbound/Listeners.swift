@@ -29,9 +29,9 @@ final class Listeners {
         guard open[endpoint] == nil else { return }
         let socket = try sockets.open(endpoint)
         let listener = Listener(socket, endpoint, events, accepted)
-        guard events.watchAll(SocketEvents.input, of: socket, for: listener) else {
+        guard events.watchLevelTriggered(SocketEvents.input, of: socket, for: listener) else {
             let failure = SystemError("epoll of \(endpoint)")
-            end(listener)
+            closeListener(listener)
             throw failure
         }
         open[endpoint] = listener
@@ -39,14 +39,14 @@ final class Listeners {
 
     /// Stops listening at `endpoint`. New connections are refused as soon as this returns; accepted ones stay open.
     func unlisten(_ endpoint: Endpoint) {
-        if let listener = open.removeValue(forKey: endpoint) { end(listener) }
+        if let listener = open.removeValue(forKey: endpoint) { closeListener(listener) }
     }
 
     /// Stops accepting on all listeners without closing them, so that new connections wait in the listen backlogs.
-    func stopAccepting() { for listener in open.values { listener.end() } }
+    func stopAccepting() { for listener in open.values { listener.stopWatching() } }
 
-    private func end(_ listener: Listener) {
-        listener.end()
+    private func closeListener(_ listener: Listener) {
+        listener.stopWatching()
         sockets.close(listener.endpoint)
     }
 }
@@ -73,11 +73,11 @@ private final class Listener: SocketHandler {
         self.accepted = accepted
     }
 
-    func ready(_ events: UInt32) {
+    func handleEvents(_ events: UInt32) {
         for _ in 0..<Listener.batch {
             guard isOpen else { return }
             guard let (connection, source) = Socket.accept(from: socket) else {
-                if errno != EAGAIN { rest() }
+                if errno != EAGAIN { pauseAccepting() }
                 return
             }
             guard let source else {
@@ -89,15 +89,15 @@ private final class Listener: SocketHandler {
     }
 
     /// Briefly stops accepting. New connections wait in the listen backlog meanwhile.
-    private func rest() {
+    private func pauseAccepting() {
         events.unwatch(socket)
-        events.later(Listener.pause) { [self] in
-            if isOpen { _ = events.watchAll(SocketEvents.input, of: socket, for: self) }
+        events.schedule(Listener.pause) { [self] in
+            if isOpen { _ = events.watchLevelTriggered(SocketEvents.input, of: socket, for: self) }
         }
     }
 
     /// Stops polling the socket. Closing it wouldn't remove it from epoll, because the launcher also has it open.
-    func end() {
+    func stopWatching() {
         isOpen = false
         events.unwatch(socket)
     }

@@ -37,7 +37,8 @@ final class MeshListeners {
         if let known = left.removeValue(forKey: name) {
             socket = known
         } else {
-            socket = try sockets.take(SocketKind(location: .mesh, use: use, isIPv6: endpoint.address.isV6))
+            socket = try sockets.takeSocket(
+                SocketKind(location: .mesh, use: use, isIPv6: endpoint.address.isV6))
             var code = Socket.bind(socket, to: endpoint)
             if code == 0, use == .streams { code = Socket.listen(socket, backlog: MeshListeners.backlog) }
             guard code == 0 else {
@@ -53,10 +54,10 @@ final class MeshListeners {
     /// Shuts down the listener at `endpoint`, so that connections are refused immediately even if another process holds the socket.
     func close(_ endpoint: Endpoint) {
         let name = MeshListeners.name(endpoint, .streams)
-        if let socket = open.removeValue(forKey: name) { end(name, socket) }
+        if let socket = open.removeValue(forKey: name) { closeSocket(name, socket) }
     }
 
-    private func end(_ name: String, _ socket: Int32) {
+    private func closeSocket(_ name: String, _ socket: Int32) {
         guard !isLeftOpen else { return }
         shutdown(socket, Int32(SHUT_RDWR))
         Glibc.close(socket)
@@ -66,7 +67,7 @@ final class MeshListeners {
     // MARK: Retaining sockets in the launcher
 
     /// Sends the launcher all current and future sockets. Called once it has reported that it can retain them.
-    func beginKeeping() {
+    func enableLauncherRetention() {
         guard !isKeeping else { return }
         isKeeping = true
         for (name, socket) in open { tell(.keep(name), [socket]) }
@@ -76,17 +77,17 @@ final class MeshListeners {
     func leaveOpen() { isLeftOpen = true }
 
     /// Stores a socket that the previous sidecar had registered under `name`.
-    func take(_ name: String, _ socket: Int32?) {
+    func adoptInherited(_ name: String, _ socket: Int32?) {
         guard let socket else { return }
         if left.isEmpty {
             let bound = NIOLoopBound(self, eventLoop: loop)
-            loop.scheduleTask(in: MeshListeners.timeout) { bound.value.endLeft() }
+            loop.scheduleTask(in: MeshListeners.timeout) { bound.value.closeUnclaimed() }
         }
         left[name] = socket
     }
 
-    private func endLeft() {
-        for (name, socket) in left { end(name, socket) }
+    private func closeUnclaimed() {
+        for (name, socket) in left { closeSocket(name, socket) }
         left = [:]
     }
 

@@ -29,40 +29,42 @@ struct ClientSources {
     let substitutes: SharedSubstituteAddresses
 
     /// Returns whether the workload can see `client` at its real address instead of a substitute.
-    func isSeenAsItself(_ client: Endpoint) -> Bool {
+    func keepsRealAddress(_ client: Endpoint) -> Bool {
         // Exclude addresses in the mesh's virtual IP ranges, which the workload would mistake for a peer's.
-        isVeth && client.address.isIPv4 && !client.address.isOfHostAlone
+        isVeth && client.address.isIPv4 && !client.address.isLoopbackOrUnspecified
             && ![MeshRange.original, MeshRange(containing: own?.v4 ?? 0)].contains(
                 MeshRange(containing: client.address.v4 ?? 0))
     }
 
     /// Returns the addresses with which to deliver `client` over `route`, or nil if that route isn't available for it.
-    func way(for client: Endpoint, by route: PortProxyRoute, to port: UInt16) -> WorkloadRoute? {
+    func workloadRoute(for client: Endpoint, by route: PortProxyRoute, to port: UInt16) -> WorkloadRoute? {
         switch route {
         case .client:
-            guard isSeenAsItself(client) else { return nil }
-            var way = WorkloadRoute.own(PortProxyAddress.v4, from: client, to: port)
+            guard keepsRealAddress(client) else { return nil }
+            var way = WorkloadRoute.viaMeshNamespace(PortProxyAddress.v4, from: client, to: port)
             // The route is optional, because a workload that was started without published ports lacks the port proxy's address.
             way.isOptional = true
             return way
         case .standIn:
             return own.map {
-                .local($0, from: Endpoint(substitutes.address(for: client.address), client.port), to: port)
+                .viaWorkloadNamespace(
+                    $0, from: Endpoint(substitutes.address(for: client.address), client.port), to: port)
             }
         case .loopback:
             let source = Endpoint(substitutes.address(for: client.address), client.port)
-            return .local(IPAddress(v4: 0x7F00_0001), from: source, to: port)
-        case .loopbackV6: return way(for: client, toV6: .loopbackV6, port)
-        case .ownV6: return ownV6.map { way(for: client, toV6: $0, port) }
+            return .viaWorkloadNamespace(IPAddress(v4: 0x7F00_0001), from: source, to: port)
+        case .loopbackV6: return workloadRoute(for: client, toV6: .loopbackV6, port)
+        case .ownV6: return ownV6.map { workloadRoute(for: client, toV6: $0, port) }
         }
     }
 
     /// Returns a route to an IPv6 `address` of the workload. Avoids ::1 as the source if possible, because programs trust that address.
-    private func way(for client: Endpoint, toV6 address: IPAddress, _ port: UInt16) -> WorkloadRoute {
+    private func workloadRoute(for client: Endpoint, toV6 address: IPAddress, _ port: UInt16) -> WorkloadRoute
+    {
         guard substitutes.hasRoutesOfIPv6.load(ordering: .relaxed) else {
-            return .local(address, from: Endpoint(address, 0), to: port)
+            return .viaWorkloadNamespace(address, from: Endpoint(address, 0), to: port)
         }
         let source: IPAddress = SubstituteAddresses.v6(of: substitutes.address(for: client.address))
-        return .local(address, from: Endpoint(source, client.port), to: port)
+        return .viaWorkloadNamespace(address, from: Endpoint(source, client.port), to: port)
     }
 }

@@ -10,7 +10,7 @@ import Transport
 extension PortProxy {
     // MARK: Forwarding data
 
-    func changed(
+    func handleSocketEvent(
         _ connection: UnsafeMutablePointer<PortProxyConnection>, _ descriptor: Int32, _ events: UInt32
     ) {
         switch connection.pointee.stage {
@@ -21,16 +21,18 @@ extension PortProxy {
                 byDescriptor[Int(descriptor)] = nil
                 close(descriptor)
                 connection.pointee.workload = -1
-                guard let next = connection.pointee.route.next else { return refusedByProgram(connection) }
+                guard let next = connection.pointee.route.next else {
+                    return handleProgramRefusal(connection)
+                }
                 connection.pointee.route = next
                 return dial(connection)
             }
             if events & UInt32(MESH_READY_OUT) != 0 {
                 let number: UInt64 = connection.pointee.number
-                joined(connection)
+                handleConnected(connection)
                 guard connection.pointee.number == number else { return }
                 // Read now, because edge-triggered epoll won't report this event's input again.
-                _ = move(connection, isFromClient: false, isToTheEnd: true)
+                _ = forwardInput(connection, isFromClient: false, isToTheEnd: true)
             }
             return
         case .resetting: return
@@ -39,12 +41,13 @@ extension PortProxy {
         let isClient = descriptor == connection.pointee.client
         let number = connection.pointee.number
         if events & UInt32(MESH_READY_ERR) != 0, Socket.hasFailed(descriptor) {
-            _ = fail(connection, isClient: isClient, error: 0)
+            _ = handleReset(connection, isClient: isClient, error: 0)
             return
         }
         if events & UInt32(MESH_READY_OUT) != 0, !flush(connection, toClient: isClient) { return }
         if events & ~UInt32(MESH_READY_OUT) != 0, connection.pointee.number == number {
-            _ = move(connection, isFromClient: isClient, isToTheEnd: events & PortProxy.readsUntilEmpty != 0)
+            _ = forwardInput(
+                connection, isFromClient: isClient, isToTheEnd: events & PortProxy.readsUntilEmpty != 0)
         }
     }
 
@@ -53,16 +56,16 @@ extension PortProxy {
         if connection.pointee[unsent: toClient].isEmpty { return true }
         let socket: Int32 = connection.pointee[socket: toClient]
         guard connection.pointee[unsent: toClient].send(to: socket) else {
-            return fail(connection, isClient: toClient, error: errno)
+            return handleReset(connection, isClient: toClient, error: errno)
         }
         if !connection.pointee[unsent: toClient].isEmpty { return true }
-        return move(connection, isFromClient: !toClient, isToTheEnd: true)
+        return forwardInput(connection, isFromClient: !toClient, isToTheEnd: true)
     }
 
     /// Forwards one side's input to the other. Returns false if the connection has ended.
     ///
     /// - Parameter isToTheEnd: whether to keep reading after a short read, because more data or an EOF may follow.
-    func move(
+    func forwardInput(
         _ connection: UnsafeMutablePointer<PortProxyConnection>, isFromClient: Bool, isToTheEnd: Bool
     ) -> Bool {
         guard connection.pointee.stage == .open else { return false }
@@ -80,7 +83,7 @@ extension PortProxy {
                 connection.pointee.count(count, isFromClient: isFromClient)
                 if sent < count {
                     guard sent >= 0 || errno == EAGAIN else {
-                        return fail(connection, isClient: !isFromClient, error: errno)
+                        return handleReset(connection, isClient: !isFromClient, error: errno)
                     }
                     connection.pointee[unsent: !isFromClient].append(
                         UnsafeRawBufferPointer(rebasing: scratch[max(0, sent)..<count]))
@@ -94,11 +97,11 @@ extension PortProxy {
                     return true
                 }
             } else if count == 0 {
-                return ended(connection, isClient: isFromClient)
+                return handleEOF(connection, isClient: isFromClient)
             } else if errno == EAGAIN {
                 return true
             } else if errno != EINTR {
-                return fail(connection, isClient: isFromClient, error: errno)
+                return handleReset(connection, isClient: isFromClient, error: errno)
             }
         }
         return true

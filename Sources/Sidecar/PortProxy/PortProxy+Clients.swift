@@ -29,13 +29,14 @@ extension PortProxy {
             // A client of a unix socket has no address.
             let source = peer ?? Endpoint(IPAddress(v4: 0x7F00_0001), 0)
             let expectsHeader = rules.entries[entry].publication.expectsHeader
-            let connection = make(index, socket, source, expectsHeader ? .awaitingHeader : .connecting)
-            keep(connection, as: socket)
+            let connection = makeConnection(
+                index, socket, source, expectsHeader ? .awaitingHeader : .connecting)
+            register(connection, as: socket)
             if expectsHeader {
                 awaitingHeader.append((connection, connection.pointee.number))
                 _ = mesh_epoll_want(epoll, socket, PortProxy.both, 0)
             } else {
-                decide(connection)
+                authorize(connection)
             }
         }
     }
@@ -58,14 +59,14 @@ extension PortProxy {
                 + "\(rules.entries[entry].publication.port); new clients wait until others disconnect")
     }
 
-    func acceptAgain() {
+    func resumeAccepting() {
         for index in listeners.indices where listeners[index].isFull && hasRoom(index) {
             listeners[index].isFull = false
             _ = mesh_epoll_want(epoll, listeners[index].descriptor, UInt32(MESH_READY_IN), 0)
         }
     }
 
-    func make(
+    func makeConnection(
         _ listener: Int, _ socket: Int32, _ source: Endpoint, _ stage: PortProxyConnection.Stage
     ) -> UnsafeMutablePointer<PortProxyConnection> {
         let connection = spare.popLast() ?? .allocate(capacity: 1)
@@ -76,25 +77,26 @@ extension PortProxy {
                 number: lastNumber, listener: listener, client: socket, source: source, stage: stage,
                 since: MonotonicTime.current()))
         connection.pointee.route =
-            ways.isSeenAsItself(source) ? listeners[listener].route : listeners[listener].standInRoute
+            clientSources.keepsRealAddress(source)
+            ? listeners[listener].route : listeners[listener].standInRoute
         return connection
     }
 
-    func keep(_ connection: UnsafeMutablePointer<PortProxyConnection>, as socket: Int32) {
+    func register(_ connection: UnsafeMutablePointer<PortProxyConnection>, as socket: Int32) {
         byDescriptor[Int(socket)] = connection
         highestDescriptor = max(highestDescriptor, Int(socket))
     }
 
-    func decide(_ connection: UnsafeMutablePointer<PortProxyConnection>) {
+    func authorize(_ connection: UnsafeMutablePointer<PortProxyConnection>) {
         connection.pointee.stage = .connecting
         let decision = decision(of: connection)
         guard decision.isAllowed else {
             if refused.count < 1_024, refused.insert(connection.pointee.source.address).inserted {
-                note(.refused(decision.reason), connection, rule: decision.rule)
+                queueReport(.refused(decision.reason), connection, rule: decision.rule)
             }
             return drop(connection, isReset: true)
         }
-        guard let line = line(of: connection), line.callee != nil else { return dial(connection) }
+        guard let line = publication(of: connection), line.callee != nil else { return dial(connection) }
         handOver(connection, by: line)
     }
 
@@ -113,7 +115,7 @@ extension PortProxy {
 
     /// Returns the PROXY protocol header that identifies the client to the program, or an empty array if none is configured.
     private func header(of connection: UnsafeMutablePointer<PortProxyConnection>) -> [UInt8] {
-        guard let kind = line(of: connection)?.header, kind != .none else { return [] }
+        guard let kind = publication(of: connection)?.header, kind != .none else { return [] }
         let server = Socket.localEndpoint(of: connection.pointee.client) ?? connection.pointee.source
         return ProxyProtocol.header(kind, from: connection.pointee.source, to: server)
     }
@@ -129,9 +131,9 @@ extension PortProxy {
         case .header(let header):
             _ = recv(connection.pointee.client, scratch.baseAddress!, header.byteCount, 0)
             if let client = header.client { connection.pointee.source = client }
-            decide(connection)
+            authorize(connection)
         case .none:
-            note(
+            queueReport(
                 .refused(.protocolError), connection,
                 rule: "accept-proxy: it began without the PROXY protocol")
             drop(connection, isReset: true)
@@ -145,21 +147,23 @@ extension PortProxy {
         while let next = route {
             connection.pointee.route = next
             switch connect(connection, by: next) {
-            case 0, EISCONN: return joined(connection)
+            case 0, EISCONN: return handleConnected(connection)
             case EINPROGRESS, EALREADY:
                 _ = mesh_epoll_want(epoll, connection.pointee.workload, PortProxy.both, 0)
                 return
             default: route = next.next
             }
         }
-        refusedByProgram(connection)
+        handleProgramRefusal(connection)
     }
 
     /// Starts connecting to the workload over `route`, and returns 0 or an errno. The socket is stored for 0, EISCONN,
     /// EINPROGRESS and EALREADY.
     func connect(_ connection: UnsafeMutablePointer<PortProxyConnection>, by route: PortProxyRoute) -> Int32 {
-        guard let way = ways.way(for: connection.pointee.source, by: route, to: target(of: connection)),
-            let socket = try? sockets.take(way.kind)
+        guard
+            let way = clientSources.workloadRoute(
+                for: connection.pointee.source, by: route, to: target(of: connection)),
+            let socket = try? sockets.takeSocket(way.kind)
         else { return EHOSTUNREACH }
         guard Int(socket) < descriptorsMaximum else {
             close(socket)
@@ -177,23 +181,23 @@ extension PortProxy {
             return code
         }
         connection.pointee.workload = socket
-        keep(connection, as: socket)
+        register(connection, as: socket)
         return code
     }
 
-    func line(of connection: UnsafeMutablePointer<PortProxyConnection>) -> Publication? {
+    func publication(of connection: UnsafeMutablePointer<PortProxyConnection>) -> Publication? {
         listeners[connection.pointee.listener].entry.map { rules.entries[$0].publication }
     }
 
     func target(of connection: UnsafeMutablePointer<PortProxyConnection>) -> UInt16 {
-        line(of: connection)?.target ?? 0
+        publication(of: connection)?.target ?? 0
     }
 
-    var ways: ClientSources {
+    var clientSources: ClientSources {
         ClientSources(isVeth: isVeth, own: rules.own, ownV6: rules.ownV6, substitutes: substitutes)
     }
 
-    func refusedByProgram(_ connection: UnsafeMutablePointer<PortProxyConnection>) {
+    func handleProgramRefusal(_ connection: UnsafeMutablePointer<PortProxyConnection>) {
         let index = connection.pointee.listener
         if !listeners[index].hasBeenReached, MonotonicTime.current() < timeout {
             connection.pointee.route = .client
@@ -201,34 +205,35 @@ extension PortProxy {
         }
         listeners[index].route = .client
         listeners[index].standInRoute = .standIn
-        note(.refused(.workloadRefused), connection, rule: "nothing listens at \(target(of: connection))/tcp")
+        queueReport(
+            .refused(.workloadRefused), connection, rule: "nothing listens at \(target(of: connection))/tcp")
         drop(connection, isReset: true)
     }
 
-    func joined(_ connection: UnsafeMutablePointer<PortProxyConnection>) {
+    func handleConnected(_ connection: UnsafeMutablePointer<PortProxyConnection>) {
         let index = connection.pointee.listener
         listeners[index].hasBeenReached = true
-        if ways.isSeenAsItself(connection.pointee.source) {
+        if clientSources.keepsRealAddress(connection.pointee.source) {
             listeners[index].route = connection.pointee.route
         } else {
             listeners[index].standInRoute = connection.pointee.route
         }
         guard interceptHTTP(connection) else {
-            note(.refused(.limit), connection, rule: "too many HTTP connections")
+            queueReport(.refused(.limit), connection, rule: "too many HTTP connections")
             return drop(connection, isReset: true)
         }
         connection.pointee.stage = .open
         header(of: connection).withUnsafeBytes { connection.pointee.toWorkload.append($0) }
-        note(.opened, connection)
+        queueReport(.opened, connection)
         guard connection.pointee.toWorkload.send(to: connection.pointee.workload) else {
-            _ = fail(connection, isClient: false, error: errno)
+            _ = handleReset(connection, isClient: false, error: errno)
             return
         }
         // Registering with epoll reports pending input immediately. A client that sent a PROXY header is already registered, so
         // read from it here.
         _ = mesh_epoll_want(epoll, connection.pointee.workload, PortProxy.both, 0)
         if mesh_epoll_want(epoll, connection.pointee.client, PortProxy.both, 0) != 0 {
-            _ = move(connection, isFromClient: true, isToTheEnd: true)
+            _ = forwardInput(connection, isFromClient: true, isToTheEnd: true)
         }
     }
 }

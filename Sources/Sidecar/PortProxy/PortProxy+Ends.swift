@@ -9,7 +9,7 @@ import SystemIO
 
 extension PortProxy {
     /// Forwards one side's FIN, leaving the other direction open. Returns false if both directions are now closed.
-    func ended(_ connection: UnsafeMutablePointer<PortProxyConnection>, isClient: Bool) -> Bool {
+    func handleEOF(_ connection: UnsafeMutablePointer<PortProxyConnection>, isClient: Bool) -> Bool {
         connection.pointee[hasEnded: isClient] = true
         let sink: Int32 = connection.pointee[socket: !isClient]
         guard connection.pointee[hasEnded: !isClient] else {
@@ -27,7 +27,9 @@ extension PortProxy {
     /// Handles a reset from one side, which is forwarded after the remaining data. Always returns false.
     ///
     /// - Parameter error: the errno that was read from the socket, or 0.
-    func fail(_ connection: UnsafeMutablePointer<PortProxyConnection>, isClient: Bool, error: Int32) -> Bool {
+    func handleReset(_ connection: UnsafeMutablePointer<PortProxyConnection>, isClient: Bool, error: Int32)
+        -> Bool
+    {
         connection.pointee.stage = .resetting
         resets.append(
             PendingReset(
@@ -85,7 +87,7 @@ extension PortProxy {
     /// Refuses new clients, and closes the UDP sockets so that a successor can bind their ports. Connections stay open.
     func closePorts() {
         stopAccepting()
-        _ = ask { [self] in
+        _ = runSynchronously { [self] in
             datagrams.endAll()
             for index in listeners.indices where listeners[index].descriptor >= 0 {
                 if listeners[index].isStream {
@@ -100,7 +102,7 @@ extension PortProxy {
 
     /// Closes the connections whose clients have been sent all data, and returns the backlog of the rest.
     func finishDelivered() -> DrainBacklog {
-        let backlog: DrainBacklog? = ask { [self] in
+        let backlog: DrainBacklog? = runSynchronously { [self] in
             var backlog = DrainBacklog()
             forEachConnection { backlog += finishIfDelivered($0) }
             return backlog
@@ -110,7 +112,9 @@ extension PortProxy {
     }
 
     /// Resets and reports all remaining connections.
-    func resetAll() { _ = ask { [self] in forEachConnection { end($0, .shutdown, isReset: true) } } }
+    func resetAll() {
+        _ = runSynchronously { [self] in forEachConnection { end($0, .shutdown, isReset: true) } }
+    }
 
     private func finishIfDelivered(_ connection: UnsafeMutablePointer<PortProxyConnection>) -> DrainBacklog {
         guard connection.pointee.hasReachedProgram else {
@@ -119,7 +123,7 @@ extension PortProxy {
         }
         let isOpen: Bool = connection.pointee.stage == .open
         // Read once more, because the program's FIN may have arrived after the last epoll events.
-        if isOpen { _ = move(connection, isFromClient: false, isToTheEnd: true) }
+        if isOpen { _ = forwardInput(connection, isFromClient: false, isToTheEnd: true) }
         guard connection.pointee.number != 0 else { return DrainBacklog() }
         let hasEnded: Bool = connection.pointee.hasWorkloadEnded
         let bytes: Int =

@@ -27,7 +27,7 @@ extension PortProxy {
         // Get the port from the socket, because a reload may have changed the `publish` entry since connecting.
         guard
             let target = Socket.peerEndpoint(of: connection.pointee.workload)?.port
-                ?? line(of: connection)?.target
+                ?? publication(of: connection)?.target
         else { return false }
         guard http.targets.contains(target) else { return true }
         guard let pair = http.pairs?.make() else { return false }
@@ -39,7 +39,7 @@ extension PortProxy {
         _ = mesh_epoll_want(epoll, program, 0, 1)
         byDescriptor[Int(program)] = nil
         connection.pointee.workload = pair.caller
-        keep(connection, as: pair.caller)
+        register(connection, as: pair.caller)
         http.report(
             .connected(
                 connection.pointee.number, client: connection.pointee.source, target: target,

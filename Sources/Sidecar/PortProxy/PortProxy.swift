@@ -41,7 +41,7 @@ final class PortProxy: @unchecked Sendable {
         var route = PortProxyRoute.client
         var standInRoute = PortProxyRoute.standIn
         var hasBeenReached = false
-        let load = PortLoad()
+        let load = PortConnectionCount()
         /// Whether the port has reached its share of the connection limit, so that new clients wait in the listen backlog.
         var isFull = false
     }
@@ -133,10 +133,10 @@ final class PortProxy: @unchecked Sendable {
     /// - Parameters:
     ///   - sockets: one for each entry in `rules`, or -1 if it couldn't be opened.
     ///   - unused: sockets that the port proxy should close.
-    func use(_ rules: PortProxyRules, _ sockets: [Int32], closing unused: [Int32] = []) {
+    func applyRules(_ rules: PortProxyRules, _ sockets: [Int32], closing unused: [Int32] = []) {
         epoch.add(1, ordering: .releasing)
         post { [self] in
-            adopt(rules, sockets)
+            installRules(rules, sockets)
             for index in listeners.indices where unused.contains(listeners[index].descriptor) {
                 listeners[index].descriptor = -1
             }
@@ -156,43 +156,43 @@ final class PortProxy: @unchecked Sendable {
         }
     }
 
-    func programRuns(timeout: MonotonicTime) { post { [self] in self.timeout = timeout } }
+    func setStartupDeadline(timeout: MonotonicTime) { post { [self] in self.timeout = timeout } }
 
     /// Returns a report for each client that is currently connected to the local program.
-    func look() -> [PortProxyReport] {
-        let reports: [PortProxyReport]? = ask { [self] in
+    func connectedClients() -> [PortProxyReport] {
+        let reports: [PortProxyReport]? = runSynchronously { [self] in
             var clients: [PortProxyReport] = []
             forEachConnection { connection in
                 guard connection.pointee.hasReachedProgram else { return }
                 clients.append(report(.opened, connection, since: MonotonicTime.current()))
             }
-            return clients + datagrams.all
+            return clients + datagrams.reports
         }
         return reports ?? []
     }
 
     /// Runs `work` on the proxy thread, and blocks until it has finished and its reports have been sent. Returns nil on timeout.
-    func ask<Value>(_ work: @escaping () -> Value) -> Value? {
-        let answer = Answer<Value>()
+    func runSynchronously<Value>(_ work: @escaping () -> Value) -> Value? {
+        let answer = BlockingResult<Value>()
         post { [self] in
             let value: Value = work()
-            tellCore()
-            answer.give(value)
+            flushReports()
+            answer.fulfill(value)
         }
-        return answer.take()
+        return answer.wait()
     }
 
     /// A value that the proxy thread passes to a blocked caller.
-    private final class Answer<Value>: @unchecked Sendable {
+    private final class BlockingResult<Value>: @unchecked Sendable {
         private let lock = ThreadLock()
         private var value: Value?
 
-        func give(_ value: Value) {
+        func fulfill(_ value: Value) {
             lock.withLock { self.value = value }
             lock.notify()
         }
 
-        func take() -> Value? {
+        func wait() -> Value? {
             lock.lock()
             defer { lock.unlock() }
             while value == nil { if !lock.wait(atMost: .milliseconds(200)) { return nil } }
@@ -210,24 +210,24 @@ final class PortProxy: @unchecked Sendable {
     func run() {
         var ready = [mesh_readiness](repeating: mesh_readiness(), count: 256)
         while true {
-            let count = mesh_epoll_ready(epoll, &ready, 256, pause)
+            let count = mesh_epoll_ready(epoll, &ready, 256, pollTimeout)
             for index in 0..<Int(max(0, count)) {
-                if epoch.load(ordering: .acquiring) != seenEpoch { takeInbox() }
+                if epoch.load(ordering: .acquiring) != seenEpoch { runPostedWork() }
                 handle(ready[index])
             }
-            if epoch.load(ordering: .acquiring) != seenEpoch { takeInbox() }
-            goOn()
-            tellCore()
+            if epoch.load(ordering: .acquiring) != seenEpoch { runPostedWork() }
+            runDeferredWork()
+            flushReports()
         }
     }
 
-    var pause: Int32 {
+    var pollTimeout: Int32 {
         if !again.isEmpty { return 0 }
         if !waiting.isEmpty || !resets.isEmpty || listeners.contains(where: \.isFull) { return 5 }
         return awaitingHeader.isEmpty && datagrams.isEmpty ? -1 : 1_000
     }
 
-    func takeInbox() {
+    func runPostedWork() {
         seenEpoch = epoch.load(ordering: .acquiring)
         var work: [() -> Void] = []
         lock.withLock { swap(&work, &inbox) }
@@ -239,15 +239,15 @@ final class PortProxy: @unchecked Sendable {
         let descriptor = readiness.descriptor
         if descriptor == pipe.0 {
             _ = Glibc.read(descriptor, scratch.baseAddress!, 64)
-            return takeInbox()
+            return runPostedWork()
         }
         if let connection = byDescriptor[Int(descriptor)] {
-            return changed(connection, descriptor, readiness.events)
+            return handleSocketEvent(connection, descriptor, readiness.events)
         }
         if let index = listeners.firstIndex(where: { $0.descriptor == descriptor && $0.isOpen }) {
             if listeners[index].isStream { accept(index) } else { datagrams.receive(index) }
         } else {
-            datagrams.answer(descriptor, hasError: readiness.events & UInt32(MESH_READY_ERR) != 0)
+            datagrams.forwardReplies(descriptor, hasError: readiness.events & UInt32(MESH_READY_ERR) != 0)
         }
     }
 
@@ -260,7 +260,7 @@ final class PortProxy: @unchecked Sendable {
         }
     }
 
-    func tellCore() {
+    func flushReports() {
         guard !reports.isEmpty || !arrivals.isEmpty else { return }
         tell(reports, arrivals)
         arrivals = []
@@ -269,7 +269,7 @@ final class PortProxy: @unchecked Sendable {
 
     // MARK: Rules
 
-    func adopt(_ rules: PortProxyRules, _ sockets: [Int32]) {
+    func installRules(_ rules: PortProxyRules, _ sockets: [Int32]) {
         self.rules = rules
         refused = []
         for index in listeners.indices { listeners[index].entry = nil }
@@ -286,18 +286,18 @@ final class PortProxy: @unchecked Sendable {
                 }
             }
         }
-        for index in listeners.indices { listen(index, listeners[index].entry != nil) }
+        for index in listeners.indices { setListening(index, listeners[index].entry != nil) }
         forEachConnection { connection in
             let decision = decision(of: connection)
             guard !decision.isAllowed else { return }
             http?.report(.cut(connection.pointee.number))
             end(connection, decision.reason, isReset: true)
         }
-        datagrams.decideAgain()
+        datagrams.reauthorizeClients()
     }
 
     /// Starts or stops a listener. A TCP port that is no longer published is shut down, so that the kernel refuses its connections.
-    func listen(_ index: Int, _ isWanted: Bool) {
+    func setListening(_ index: Int, _ isWanted: Bool) {
         let socket = listeners[index]
         guard socket.isOpen != isWanted, !hasStopped else { return }
         listeners[index].isOpen = isWanted
@@ -322,12 +322,12 @@ final class PortProxy: @unchecked Sendable {
     }
 
     /// Performs the work that no epoll event triggers: queued transfers, connection retries and timeouts.
-    func goOn() {
+    func runDeferredWork() {
         let moves = again
         again.removeAll(keepingCapacity: true)
         for (connection, number, isFromClient) in moves where connection.pointee.number == number {
             connection.pointee[isQueued: isFromClient] = false
-            _ = move(connection, isFromClient: isFromClient, isToTheEnd: true)
+            _ = forwardInput(connection, isFromClient: isFromClient, isToTheEnd: true)
         }
         let dials = waiting
         waiting.removeAll(keepingCapacity: true)
@@ -339,20 +339,20 @@ final class PortProxy: @unchecked Sendable {
                     return true
                 }
                 guard now - connection.pointee.since > .seconds(10) else { return false }
-                note(.refused(.idle), connection, rule: "accept-proxy: it said nothing for 10 s")
+                queueReport(.refused(.idle), connection, rule: "accept-proxy: it said nothing for 10 s")
                 drop(connection, isReset: true)
                 return true
             }
         }
         if !resets.isEmpty { continueResets(at: now) }
         datagrams.sweep(at: now)
-        acceptAgain()
+        resumeAccepting()
     }
 
     // MARK: Closing and reporting
 
     func end(_ connection: UnsafeMutablePointer<PortProxyConnection>, _ reason: CloseReason, isReset: Bool) {
-        if connection.pointee.hasReachedProgram { note(.closed(reason), connection) }
+        if connection.pointee.hasReachedProgram { queueReport(.closed(reason), connection) }
         drop(connection, isReset: isReset)
     }
 
@@ -368,7 +368,7 @@ final class PortProxy: @unchecked Sendable {
         spare.append(connection)
     }
 
-    func note(
+    func queueReport(
         _ event: PortProxyReport.Event, _ connection: UnsafeMutablePointer<PortProxyConnection>,
         rule: String? = nil
     ) {
@@ -387,13 +387,13 @@ final class PortProxy: @unchecked Sendable {
             rule: rule ?? decision(of: connection).rule, sent: connection.pointee.sent,
             received: connection.pointee.received,
             milliseconds: now.map { ($0 - connection.pointee.since).milliseconds } ?? 0,
-            callee: line(of: connection)?.callee)
+            callee: publication(of: connection)?.callee)
     }
 }
 
 extension IPAddress {
     /// Whether this is a loopback or unspecified address, which always refers to the local network namespace.
-    var isOfHostAlone: Bool {
+    var isLoopbackOrUnspecified: Bool {
         guard let number = v4 else { return high == 0 && low <= 1 }
         return number >> 24 == 127 || number >> 24 == 0
     }

@@ -74,7 +74,7 @@ struct PortProxyConnection {
 }
 
 /// The connection count of a published port. The event loop decrements it for the connections that were handed to it.
-final class PortLoad: Sendable {
+final class PortConnectionCount: Sendable {
     private let connections = Atomic(0)
 
     var count: Int { connections.load(ordering: .relaxed) }
@@ -89,7 +89,7 @@ struct PortProxyArrival: Sendable {
     let line: Publication
     /// The PROXY protocol header to send first, or an empty array.
     let header: [UInt8]
-    let load: PortLoad
+    let load: PortConnectionCount
 }
 
 /// The source and destination addresses by which a client reaches the workload, in the order in which they are tried.

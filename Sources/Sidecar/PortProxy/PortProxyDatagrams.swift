@@ -55,7 +55,7 @@ final class PortProxyDatagrams {
 
     var isEmpty: Bool { associations.isEmpty }
 
-    var all: [PortProxyReport] {
+    var reports: [PortProxyReport] {
         associations.values.map {
             PortProxyReport(
                 .opened, client: $0.key.client, port: $0.port, rule: $0.rule, sent: $0.sent,
@@ -93,7 +93,7 @@ final class PortProxyDatagrams {
             {
                 return
             }
-            leaveRoute(association)
+            advanceRoute(association)
             if association.route == firstRoute(for: association.key.client) {
                 if isComplete { recordRefusal(of: association) }
                 return
@@ -112,7 +112,7 @@ final class PortProxyDatagrams {
     }
 
     /// Forwards the program's replies on `descriptor` to the client.
-    func answer(_ descriptor: Int32, hasError: Bool = false) {
+    func forwardReplies(_ descriptor: Int32, hasError: Bool = false) {
         guard let association = bySocket[descriptor], let (socket, destination) = association.delivery else {
             return
         }
@@ -128,7 +128,7 @@ final class PortProxyDatagrams {
                     &association.ends)
             // Drop replies from other ports, because the host has no socket from which to send them.
             case .datagram: continue
-            case .refused: return leaveRoute(association)
+            case .refused: return advanceRoute(association)
             case .nothing:
                 if hasError { socket.clearErrors() }
                 return
@@ -138,7 +138,7 @@ final class PortProxyDatagrams {
 
     /// Forwards the exited program's last replies, then closes every association.
     func endAll() {
-        for descriptor in Array(bySocket.keys) { answer(descriptor) }
+        for descriptor in Array(bySocket.keys) { forwardReplies(descriptor) }
         for association in Array(associations.values) { end(association, .shutdown) }
     }
 
@@ -179,11 +179,11 @@ final class PortProxyDatagrams {
 
     private func firstRoute(for client: Endpoint) -> PortProxyRoute {
         guard portProxy.servesSites else { return .standIn }
-        return portProxy.ways.isSeenAsItself(client) ? .client : .loopback
+        return portProxy.clientSources.keepsRealAddress(client) ? .client : .loopback
     }
 
     /// Advances to the next route after a refusal. If the refused route had worked before, the search restarts from the first.
-    private func leaveRoute(_ association: Association) {
+    private func advanceRoute(_ association: Association) {
         let next: PortProxyRoute? = association.isAnswered ? nil : association.route.next
         association.route = next ?? firstRoute(for: association.key.client)
         association.isAnswered = false
@@ -192,12 +192,12 @@ final class PortProxyDatagrams {
 
     private func open(_ association: Association) {
         guard
-            let way = portProxy.ways.way(
+            let way = portProxy.clientSources.workloadRoute(
                 for: association.key.client, by: association.route, to: association.port.port)
         else { return }
         var kind = way.kind
         kind.use = .datagrams
-        guard let descriptor = try? portProxy.sockets.take(kind) else { return }
+        guard let descriptor = try? portProxy.sockets.takeSocket(kind) else { return }
         if Socket.bind(descriptor, to: way.datagramSource) != 0 {
             _ = Socket.bind(descriptor, to: Endpoint(way.source.address, 0))
         }
@@ -224,7 +224,7 @@ final class PortProxyDatagrams {
                 milliseconds: (MonotonicTime.current() - association.since).milliseconds))
     }
 
-    func decideAgain() {
+    func reauthorizeClients() {
         refused = []
         for association in Array(associations.values) {
             let entry = portProxy.listeners[association.key.listener].entry

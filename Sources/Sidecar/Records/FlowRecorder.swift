@@ -35,7 +35,7 @@ final class FlowRecorder {
             fileBytes: configuration.recordBound.fileBytes,
             sweeper: RecordSweeper(
                 paths: paths, workload: configuration.workload, instance: launch.instance,
-                bound: configuration.recordBound, rights: configuration.rights),
+                bound: configuration.recordBound, rights: configuration.accessRules),
             signer: RecordSigner(instance: launch.instance, incarnation: launch.incarnation),
             warn: { logger.error("\($0)") },
             pressed: { isPressed in
@@ -58,7 +58,7 @@ final class FlowRecorder {
     func watchPressure(_ handler: @escaping (Bool) -> Void) { onPressure.value = handler }
 
     func append(_ record: FlowRecord) {
-        metrics.count(record)
+        metrics.record(record)
         writer.append(record)
         spans?.append(record)
     }

@@ -28,7 +28,7 @@ struct RecordLines {
     mutating func add(_ record: FlowRecord) {
         signIfDue()
         addLine { record.write(to: &$0) }
-        signer.wrote(at: now.monotonic)
+        signer.recordLineWritten(at: now.monotonic)
     }
 
     mutating func add(_ gap: RecordGap) {
@@ -42,7 +42,7 @@ struct RecordLines {
             line.member("from", gap.from.rfc3339)
             line.member("until", gap.until.rfc3339)
         }
-        signer.wrote(at: now.monotonic)
+        signer.recordLineWritten(at: now.monotonic)
     }
 
     /// Adds a line stating that the records of exited instances were deleted.
@@ -57,7 +57,7 @@ struct RecordLines {
             line.member("bytes", removal.bytes)
             line.member("until", removal.until.rfc3339)
         }
-        signer.wrote(at: now.monotonic)
+        signer.recordLineWritten(at: now.monotonic)
     }
 
     /// Adds a line stating that this instance's oldest file is being deleted.
@@ -71,7 +71,7 @@ struct RecordLines {
             line.member("event", "cut")
             line.member("after", hex: end)
         }
-        signer.wrote(at: now.monotonic)
+        signer.recordLineWritten(at: now.monotonic)
     }
 
     /// Signs the lines so far, if a signature is due.
@@ -83,10 +83,10 @@ struct RecordLines {
     }
 
     private mutating func signIfDue() {
-        if let mark = signer.markDue { sign(mark) }
+        if let mark = signer.dueSignature { sign(mark) }
     }
 
-    private mutating func sign(_ mark: RecordSignature.Mark) {
+    private mutating func sign(_ mark: RecordSignature.Occasion) {
         let certificates = signer.certificates
         guard let (statement, signature) = signer.sign(mark, chain: chain, at: now) else { return }
         addLine { line in

@@ -2,7 +2,7 @@
 //
 //   STATE/records/NAMESPACE/NAME/INSTANCE.jsonl[.N]
 //                               /kept               the retention limit, if the workload's config sets one
-//                .rights/NAMESPACE.NAME             `WorkloadConfiguration.rights` of the last instance
+//                .rights/NAMESPACE.NAME             `WorkloadConfiguration.accessRules` of the last instance
 //                .swept                             its mtime is the last sweep of all workloads
 //
 // A running instance has a directory in the runtime directory, and holds a lock on the file that it is writing.
@@ -42,8 +42,8 @@ struct RecordSweeper {
     mutating func sweep(isUrgent: Bool, at now: Now) -> [RecordRemoval] {
         if let last, !isUrgent, now.monotonic < last + RecordSweeper.pause { return [] }
         if last == nil {
-            noteBound()
-            if let rights { RecordSweeper.note(rights, in: paths) }
+            saveRetentionLimit()
+            if let rights { RecordSweeper.saveRights(rights, in: paths) }
         }
         last = now.monotonic
         let seconds = now.wall.seconds
@@ -61,21 +61,21 @@ struct RecordSweeper {
         var sweep = RecordSweep()
         var files: [RecordSweep.InstanceRecords: [String]] = [:]
         for place in places {
-            sweep.bounds[place] = bound(of: place)
+            sweep.bounds[place] = retentionLimit(of: place)
             for (series, names) in series(of: place) { files[series] = names }
         }
         let over = sweep.seriesToRemove(Array(files.keys), at: seconds).filter { remove($0, files[$0] ?? []) }
         for place in Set(over.map(\.workload)).subtracting(["\(workload)"]) {
             if RecordSweeper.list("\(root)/\(place)") == ["kept"] { unlink("\(root)/\(place)/kept") }
-            if rmdir("\(root)/\(place)") == 0 { unlink(paths.rightsFile(place)) }
+            if rmdir("\(root)/\(place)") == 0 { unlink(paths.accessRulesFile(place)) }
         }
         return RecordRemoval.all(of: over)
     }
 
     private static let pause = MonotonicTime.Duration.seconds(3600)
 
-    static func note(_ rights: WorkloadConfiguration, in paths: MeshPaths) {
-        let path = paths.rightsFile("\(rights.workload)")
+    static func saveRights(_ rights: WorkloadConfiguration, in paths: MeshPaths) {
+        let path = paths.accessRulesFile("\(rights.workload)")
         let bytes = rights.encoded()
         guard FileBytes.read(path, limit: Limits.smallFileBytesMaximum) != bytes else { return }
         try? RecordFile.makeDirectory(of: path)
@@ -85,7 +85,7 @@ struct RecordSweeper {
     // MARK: Retention limits
 
     /// Saves this workload's retention limit for other sidecars.
-    private func noteBound() {
+    private func saveRetentionLimit() {
         let path = "\(root)/\(workload)/kept"
         guard bound != RecordRetention() else {
             unlink(path)
@@ -95,7 +95,7 @@ struct RecordSweeper {
         try? FileBytes.replace(path, with: Array(bound.description.utf8), isDurable: false)
     }
 
-    private func bound(of location: String) -> RecordRetention? {
+    private func retentionLimit(of location: String) -> RecordRetention? {
         guard let bytes = FileBytes.read("\(root)/\(location)/kept", limit: Limits.smallFileBytesMaximum)
         else {
             return nil

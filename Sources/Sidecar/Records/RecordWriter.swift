@@ -58,7 +58,7 @@ final class RecordWriter: @unchecked Sendable {
     ///   - path: the record file. Its parent directories are created with mode 0700.
     ///   - fileBytes: the size at which the file is rotated.
     ///   - sweeper: deletes old records of exited instances.
-    ///   - signer: signs the lines, once `renew` has supplied a credential.
+    ///   - signer: signs the lines, once `updateCredential` has supplied a credential.
     ///   - warn: called when writes start failing, and when they succeed again.
     ///   - pressed: called when records are about to be lost, and on recovery. Both callbacks may run on any thread, with no lock held.
     init(
@@ -77,12 +77,12 @@ final class RecordWriter: @unchecked Sendable {
     var counts: Counts { lock.withLock { countsSoFar } }
 
     /// Sets the credential with which later lines are signed.
-    func renew(_ credential: Credential) {
+    func updateCredential(_ credential: Credential) {
         lock.withLock { newCredential = credential }
     }
 
     /// Opens and signs the file now instead of on the first record, so that a write failure is detected before any flow needs it.
-    func begin() {
+    func openEagerly() {
         lock.withLock { startIfNeeded() }
     }
 
@@ -123,7 +123,7 @@ final class RecordWriter: @unchecked Sendable {
             try startThread(named: "mesh-records") { self.run() }
         } catch {
             isClosed = true
-            backlog.settle(written: 0, unwritten: nil, isRefused: true)
+            backlog.recordWriteResult(written: 0, unwritten: nil, isRefused: true)
         }
     }
 
@@ -150,7 +150,7 @@ final class RecordWriter: @unchecked Sendable {
         var isRefused = false
         var isLast = false
         while !isLast {
-            isLast = next(&batch, &gap, isRefused: isRefused)
+            isLast = waitForBatch(&batch, &gap, isRefused: isRefused)
             let wasRefused = isRefused
             let now = Now.current()
             removals += sweeper?.sweep(isUrgent: hasRotated, at: now) ?? []
@@ -161,7 +161,7 @@ final class RecordWriter: @unchecked Sendable {
             batch.removeFirst(outcome.written)
             if outcome.isGapWritten { gap = nil }
             isRefused = outcome.failure != nil
-            settle(outcome, gap)
+            recordOutcome(outcome, gap)
             gap = nil
             if let failure = outcome.failure, !wasRefused {
                 warn(
@@ -179,13 +179,14 @@ final class RecordWriter: @unchecked Sendable {
         }
     }
 
-    private func settle(_ outcome: RecordFile.Outcome, _ gap: RecordGap?) {
+    private func recordOutcome(_ outcome: RecordFile.Outcome, _ gap: RecordGap?) {
         let change = lock.withLock { () -> Bool? in
             countsSoFar.written += UInt64(outcome.written)
             countsSoFar.lines += UInt64(outcome.lines)
             countsSoFar.signatures += UInt64(outcome.signatures)
             if outcome.isGapWritten { countsSoFar.gaps += 1 }
-            backlog.settle(written: outcome.written, unwritten: gap, isRefused: outcome.failure != nil)
+            backlog.recordWriteResult(
+                written: outcome.written, unwritten: gap, isRefused: outcome.failure != nil)
             return pressureChange()
         }
         if let change { pressed(change) }
@@ -194,7 +195,7 @@ final class RecordWriter: @unchecked Sendable {
     /// Waits for work, and moves it into `batch` and `gap`.
     ///
     /// - Returns: whether the writer is closing, which makes this the last batch.
-    private func next(_ batch: inout [FlowRecord], _ gap: inout RecordGap?, isRefused: Bool) -> Bool {
+    private func waitForBatch(_ batch: inout [FlowRecord], _ gap: inout RecordGap?, isRefused: Bool) -> Bool {
         lock.lock()
         defer { lock.unlock() }
         if isRefused {
@@ -207,7 +208,7 @@ final class RecordWriter: @unchecked Sendable {
             signer.adopt(credential)
             newCredential = nil
         }
-        let taken = backlog.take()
+        let taken = backlog.takeBatch()
         if batch.isEmpty { batch = taken.records } else { batch += taken.records }
         gap = taken.gap
         return isClosing
@@ -216,7 +217,7 @@ final class RecordWriter: @unchecked Sendable {
     /// Waits until there are records, or a signature is due.
     private func waitForWork() {
         while backlog.count == 0, backlog.gap == nil, !isClosing {
-            if signer.markDue != nil || newCredential != nil && signer.certificates.isEmpty { return }
+            if signer.dueSignature != nil || newCredential != nil && signer.certificates.isEmpty { return }
             guard let deadline = signer.deadline else {
                 lock.wait()
                 continue

@@ -56,49 +56,49 @@ final class ScriptClient: ScriptEngine {
 
     // MARK: ScriptEngine conformance
 
-    func note(waiting clients: WaitingClients?) {
+    func setClients(waiting clients: WaitingClients?) {
         waiting = clients
         if let clients { meanwhile?(clients, MonotonicTime.current()) }
     }
 
-    func problem(of script: ByteString) -> String? {
+    func validationError(of script: ByteString) -> String? {
         do throws(Failure) {
-            try open()
+            try beginScript()
             try send("C", script.bytes)
             let answer = try receive()
             switch answer.kind {
             case "K": return nil
             case "X": return ScriptClient.problem(answer.body)
-            default: throw refusal(answer.kind, answer.body)
+            default: throw protocolFailure(answer.kind, answer.body)
             }
         } catch {
-            end()
+            stopProcess()
             return error.reason
         }
     }
 
     func load(_ library: ByteString, code: ByteString) -> LibraryLoading {
         // Restart the process if it holds too many libraries, because deleted libraries stay loaded in it.
-        if libraries.count >= 2 * Limits.stateLibrariesMaximum { end() }
+        if libraries.count >= 2 * Limits.stateLibrariesMaximum { stopProcess() }
         var body: [UInt8] = []
         for text in [library, code] { ScriptClient.append(text, to: &body) }
         do throws(Failure) {
-            try open()
+            try beginScript()
             try send("B", body)
-            let answer = try converse { _, _ in [] }
+            let answer = try serveScriptCalls { _, _ in [] }
             if answer.first == UInt8(ascii: "-") {
                 return .refused(ScriptClient.problem(Array(answer.dropFirst().dropLast(2))))
             }
             libraries[library] = code
-            return .registered(answer.isEmpty ? [] : Array(try request(answer[...])))
+            return .registered(answer.isEmpty ? [] : Array(try parseRequest(answer[...])))
         } catch {
-            end()
+            stopProcess()
             return .refused(error.reason)
         }
     }
 
     private static func problem(_ bytes: [UInt8]) -> String {
-        let text = line(bytes[...])
+        let text = sanitizedLine(bytes[...])
         return text.hasPrefix("ERR ") ? String(text.dropFirst(4)) : text
     }
 
@@ -111,7 +111,7 @@ final class ScriptClient: ScriptEngine {
         switch script {
         case .text(let text): ScriptClient.append(text, to: &body)
         case .function(let name, let library, let code):
-            if channel >= 0, isClosed { end() }
+            if channel >= 0, isClosed { stopProcess() }
             if libraries[library] != code, case .refused(let problem) = load(library, code: code) {
                 return Array("-ERR \(problem)\r\n".utf8)
             }
@@ -123,17 +123,17 @@ final class ScriptClient: ScriptEngine {
             for item in list { ScriptClient.append(item, to: &body) }
         }
         do throws(Failure) {
-            try open()
+            try beginScript()
             try send(kind, body)
-            return try converse(call)
+            return try serveScriptCalls(call)
         } catch {
-            end()
+            stopProcess()
             return Array("-ERR \(error.reason)\r\n".utf8)
         }
     }
 
     /// Executes the script's Redis commands with `call` until the script finishes, and returns its reply.
-    private func converse(
+    private func serveScriptCalls(
         _ call: (ContiguousArray<ByteString>, _ version: UInt8) -> [UInt8]
     ) throws(Failure) -> [UInt8] {
         var lines = 0
@@ -142,20 +142,20 @@ final class ScriptClient: ScriptEngine {
             switch kind {
             case "Q":
                 let version: UInt8 = (body.first ?? 0) & 2 == 0 ? 2 : 3
-                try send("R", call(try request(body.dropFirst()), version))
+                try send("R", call(try parseRequest(body.dropFirst()), version))
             case "L":
                 lines += 1
                 guard lines <= Limits.scriptLogLinesMaximum else { continue }
-                log(Int(body.first ?? 48) - 48, ScriptClient.line(body.dropFirst()))
+                log(Int(body.first ?? 48) - 48, ScriptClient.sanitizedLine(body.dropFirst()))
             case "D": return body
-            case "X": return Array("-\(ScriptClient.line(body[...]))\r\n".utf8)
-            default: throw refusal(kind, body)
+            case "X": return Array("-\(ScriptClient.sanitizedLine(body[...]))\r\n".utf8)
+            default: throw protocolFailure(kind, body)
             }
         }
     }
 
     /// Parses a RESP array of bulk strings sent by the script process.
-    private func request(_ bytes: ArraySlice<UInt8>) throws(Failure) -> ContiguousArray<ByteString> {
+    private func parseRequest(_ bytes: ArraySlice<UInt8>) throws(Failure) -> ContiguousArray<ByteString> {
         var parser = RequestParser()
         bytes.withUnsafeBytes { parser.append($0) }
         guard case .request = parser.next() else {
@@ -165,24 +165,24 @@ final class ScriptClient: ScriptEngine {
     }
 
     /// Returns the error for a failure report or an unexpected message from the script process.
-    private func refusal(_ kind: Unicode.Scalar, _ body: [UInt8]) -> Failure {
+    private func protocolFailure(_ kind: Unicode.Scalar, _ body: [UInt8]) -> Failure {
         Failure(
             kind == "F"
-                ? ScriptClient.line(body[...])
+                ? ScriptClient.sanitizedLine(body[...])
                 : "script aborted: unexpected message type \(kind.value)")
     }
 
     /// Returns `bytes` as truncated text, with control characters replaced so that they can't break a line or affect a terminal.
-    private static func line(_ bytes: ArraySlice<UInt8>) -> String {
+    private static func sanitizedLine(_ bytes: ArraySlice<UInt8>) -> String {
         String(decoding: bytes.prefix(Limits.scriptTextMaximum).map { $0 < 32 ? 32 : $0 }, as: UTF8.self)
     }
 
     // MARK: Communicating with the script process
 
     /// Starts the timeout for a new script, and starts the script process if it isn't running.
-    private func open() throws(Failure) {
+    private func beginScript() throws(Failure) {
         deadline = MonotonicTime.current() + timeout
-        if channel >= 0, isClosed { end() }
+        if channel >= 0, isClosed { stopProcess() }
         guard channel < 0 else { return }
         guard let ends = Socket.pair(isBlocking: true) else { throw Failure(SystemError("socketpair")) }
         defer { close(ends.1) }
@@ -202,7 +202,7 @@ final class ScriptClient: ScriptEngine {
         return count >= 0 || errno != EAGAIN
     }
 
-    private func end() {
+    private func stopProcess() {
         guard channel >= 0 else { return }
         close(channel)
         channel = -1
@@ -227,7 +227,7 @@ final class ScriptClient: ScriptEngine {
                 Glibc.send(
                     channel, $0.baseAddress! + offset, $0.count - offset, Int32(MSG_NOSIGNAL))
             }
-            if sent > 0 { offset += sent } else { try goOn() }
+            if sent > 0 { offset += sent } else { try checkDeadline() }
         }
     }
 
@@ -249,13 +249,13 @@ final class ScriptClient: ScriptEngine {
             }
             if got == 0 { throw Failure("script aborted: the script process exited") }
             if got > 0 { offset += got }
-            if got < 0 || offset < count || count == 5 { try goOn(after: got) }
+            if got < 0 || offset < count || count == 5 { try checkDeadline(after: got) }
         }
         return bytes
     }
 
     /// Throws if the last system call failed fatally or the script's deadline has passed. Also calls `meanwhile`.
-    private func goOn(after result: Int = -1) throws(Failure) {
+    private func checkDeadline(after result: Int = -1) throws(Failure) {
         if result < 0, errno != EINTR, errno != EAGAIN {
             throw Failure(SystemError("script process"))
         }

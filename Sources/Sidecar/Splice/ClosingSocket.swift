@@ -99,7 +99,7 @@ final class ClosingSocket {
         } else if deadline.check(left, at: now) != nil {
             abort()
         } else {
-            return events.later(after: deadline.pause(at: now)) { [self] in step() }
+            return events.schedule(after: deadline.nextCheckDelay(at: now)) { [self] in step() }
         }
         completion(left)
     }

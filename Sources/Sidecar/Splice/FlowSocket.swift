@@ -69,7 +69,7 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
     /// Whether the flow has ended or been cut, so that nothing more is reported about it.
     private var isOver = false
 
-    private var isBroken: Bool { resetDeadline != nil }
+    private var wasResetByWorkload: Bool { resetDeadline != nil }
 
     private static let roundsAtOnce = 2
 
@@ -90,14 +90,14 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
     deinit { if socket >= 0 { close(socket) } }
 
     /// Starts polling the socket. Call this once, after the first opportunity to `join`.
-    func begin() {
+    func startWatching() {
         guard socket >= 0 else { return }
         isWatched = events.watch(socket, for: self, room: watchesRoom)
         if !isWatched { resetStream() }
     }
 
     /// Whether the socket can be passed to another sidecar: nothing has been read, and it doesn't lead to the user-space stack.
-    var isUntouched: Bool {
+    var canBeLent: Bool {
         socket >= 0 && !isOver && link == nil && stack == nil && preface.isEmpty && isLendable
     }
 
@@ -113,7 +113,7 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
         guard !isOver else { return }
         self.link = link
         self.stream = stream
-        if isBroken { resetDeadline = .beforeReset(at: .current()) }
+        if wasResetByWorkload { resetDeadline = .beforeReset(at: .current()) }
         let first = preface
         preface = []
         if first.isEmpty || link.write(ByteBuffer(bytes: first), on: stream) { becameSendable() }
@@ -127,7 +127,7 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
 
     // MARK: Receiving from the workload
 
-    func ready(_ events: UInt32) {
+    func handleEvents(_ events: UInt32) {
         guard socket >= 0, !isOver else { return }
         if events & SocketEvents.output != 0, isAwaitingRoom {
             isAwaitingRoom = false
@@ -135,16 +135,16 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
         }
         if events & ~SocketEvents.output != 0 { hasInput = true }
         if events & (SocketEvents.ended | SocketEvents.urgent) != 0 { readsUntilEmpty = true }
-        if events & SocketEvents.failed != 0, socket >= 0, Socket.hasFailed(socket) { broke() }
+        if events & SocketEvents.failed != 0, socket >= 0, Socket.hasFailed(socket) { handleWorkloadReset() }
         pump()
     }
 
     /// Handles the user-space stack's report of the workload's FIN (`isClean`) or reset. A reset may follow a FIN.
-    func stackEnded(isClean: Bool) {
+    func handleStackClose(isClean: Bool) {
         guard !isOver else { return }
         if isStackEndClean == nil { isStackEndClean = isClean }
-        if isAwaitingStack { inputEnded(isClean: isClean) }
-        if !isClean { broke() }
+        if isAwaitingStack { handleInputEnd(isClean: isClean) }
+        if !isClean { handleWorkloadReset() }
     }
 
     /// Reads from the socket and writes to the link, while there is input and the link has room.
@@ -153,7 +153,7 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
         while hasInput, isLinkReady, !isInputOver, socket >= 0 {
             // Yield after a few rounds, so that a busy socket can't starve the others.
             guard rounds < FlowSocket.roundsAtOnce else {
-                return events.watchAgain(socket, room: watchesRoom)
+                return events.rearm(socket, room: watchesRoom)
             }
             rounds += 1
             switch events.read(socket, atMost: PeerLink.writeBytes) {
@@ -165,34 +165,34 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
             case .nothing:
                 hasInput = false
                 readsUntilEmpty = false
-            case .end: inputEnded(isClean: Socket.isEndClean(after: writeError))
-            case .failure: inputEnded(isClean: false)
+            case .end: handleInputEnd(isClean: Socket.isEndClean(after: writeError))
+            case .failure: handleInputEnd(isClean: false)
             }
         }
     }
 
     /// Handles the end of the workload's input. The link has room at this point, so it holds no data that would be lost with the
     /// flow's permit.
-    private func inputEnded(isClean: Bool) {
+    private func handleInputEnd(isClean: Bool) {
         guard let isClean = stack == nil ? isClean : isStackEndClean else {
             hasInput = false
             guard !isAwaitingStack else { return }
             isAwaitingStack = true
-            return events.later(after: Limits.endAnnouncementTimeout) { [weak self] in
-                if self?.isStackEndClean == nil { self?.stackEnded(isClean: false) }
+            return events.schedule(after: Limits.endAnnouncementTimeout) { [weak self] in
+                if self?.isStackEndClean == nil { self?.handleStackClose(isClean: false) }
             }
         }
         isAwaitingStack = false
         isInputOver = true
         if isClean { link?.finish(stream) }
-        if !isClean { broke() }
-        if isBroken { resetIfDelivered() } else { endIfFinished() }
+        if !isClean { handleWorkloadReset() }
+        if wasResetByWorkload { resetIfDelivered() } else { endIfFinished() }
     }
 
     // MARK: Handling a reset by the workload
 
-    private func broke() {
-        guard !isOver, !isBroken else { return }
+    private func handleWorkloadReset() {
+        guard !isOver, !wasResetByWorkload else { return }
         resetDeadline = .beforeReset(at: .current())
         output = []
         hasInput = true
@@ -209,7 +209,7 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
         guard link == nil || resetDeadline?.check(undeliveredByteCount, at: now) == nil else {
             return resetStream()
         }
-        events.later(after: resetDeadline?.pause(at: now) ?? .milliseconds(10)) { [weak self] in
+        events.schedule(after: resetDeadline?.nextCheckDelay(at: now) ?? .milliseconds(10)) { [weak self] in
             self?.watchReset()
         }
     }
@@ -236,7 +236,7 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
     }
 
     func finishIfDelivered() -> Bool {
-        guard isInputOver, !isBroken, let link, link.finishesStreams, link.isAccepted(stream) else {
+        guard isInputOver, !wasResetByWorkload, let link, link.finishesStreams, link.isAccepted(stream) else {
             return false
         }
         link.reset(stream, .finished)
@@ -254,7 +254,9 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
     }
 
     func receive(_ bytes: ByteBuffer) {
-        guard socket >= 0, !isOver, !isOutputShut, !isBroken, bytes.readableBytes > 0 else { return }
+        guard socket >= 0, !isOver, !isOutputShut, !wasResetByWorkload, bytes.readableBytes > 0 else {
+            return
+        }
         output.append(bytes)
     }
 
@@ -262,7 +264,7 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
 
     func receiveDatagram(_ bytes: ByteBuffer) {}
 
-    func receiveEnd() {
+    func receiveEndOfStream() {
         guard !isOver else { return }
         peerEnded = true
         receiveComplete()
@@ -277,26 +279,26 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
 
     /// Writes the buffered data to the socket, returns credit to the peer for it, and forwards the peer's FIN once all is written.
     private func flush() {
-        guard socket >= 0, !isOver, !isBroken else { return }
+        guard socket >= 0, !isOver, !wasResetByWorkload else { return }
         var sent = 0
         while !output.isEmpty {
             let count = SocketEvents.send(&output, to: socket, isLast: peerEnded)
             if count < 0 {
                 writeError = errno
-                return broke()
+                return handleWorkloadReset()
             }
             if count == 0 { break }
             sent += count
         }
-        if sent > 0 { link?.consumed(sent, on: stream) }
-        if output.isEmpty { endOutputIfDue() } else { awaitRoom() }
+        if sent > 0 { link?.reportConsumed(sent, on: stream) }
+        if output.isEmpty { endOutputIfDue() } else { waitUntilWritable() }
     }
 
-    private func awaitRoom() {
+    private func waitUntilWritable() {
         isAwaitingRoom = true
         guard !watchesRoom else { return }
         watchesRoom = true
-        if isWatched { events.watchAgain(socket, room: true) }
+        if isWatched { events.rearm(socket, room: true) }
     }
 
     private func endOutputIfDue() {
@@ -313,7 +315,7 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
     private func endIfFinished() {
         guard isInputOver, isOutputShut, !isOver else { return }
         end(.finished)
-        events.forget(socket)
+        events.removeHandler(socket)
         close(socket)
         socket = -1
     }
@@ -328,7 +330,8 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
     /// Closes the socket after its stream has ended. Data that has already arrived is still delivered if `reason` allows it.
     private func closeSocket(after reason: CloseReason) {
         guard socket >= 0 else { return }
-        guard !isBroken, let remainder = ClosingSocket.Remainder(output, hasEnd: peerEnded, after: reason)
+        guard !wasResetByWorkload,
+            let remainder = ClosingSocket.Remainder(output, hasEnd: peerEnded, after: reason)
         else {
             return abortSocket()
         }
@@ -344,7 +347,7 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
         guard socket >= 0 else { return }
         output = []
         stack?.reset()
-        events.forget(socket)
+        events.removeHandler(socket)
         Socket.abort(socket)
         socket = -1
     }

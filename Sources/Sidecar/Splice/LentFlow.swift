@@ -18,7 +18,7 @@ final class LentFlow: ConnectionFlow, FlowMeter {
     private(set) var socket: Int32
     private var link: (any StreamLink)?
     private var stream = StreamID(number: 0)
-    private var account: FlowAccount?
+    private var account: PassedSocketReport?
     /// The final byte counts.
     private var counted: (sent: UInt64, received: UInt64)?
 
@@ -42,7 +42,7 @@ final class LentFlow: ConnectionFlow, FlowMeter {
 
     func cut(_ reason: CloseReason) {
         guard socket >= 0 else { return }
-        counted = counted ?? count()
+        counted = counted ?? byteCounts()
         link = nil
         // Don't reset a finished flow: the other sidecar has sent the FIN, or this sidecar's program has exited.
         if reason != .finished { _ = mesh_reset(socket) }
@@ -55,31 +55,32 @@ final class LentFlow: ConnectionFlow, FlowMeter {
     var undeliveredByteCount: Int { socket < 0 ? 0 : Socket.unreadByteCount(of: socket) }
 
     func finishIfDelivered() -> Bool {
-        guard let link, link.finishesStreams, link.isAccepted(stream), read()?.end != MESH_PEER_GOES_ON,
+        guard let link, link.finishesStreams, link.isAccepted(stream),
+            readKernelCounters()?.end != MESH_PEER_GOES_ON,
             undeliveredByteCount == 0
         else { return false }
         link.reset(stream, .finished)
         // Create the final account locally instead of waiting for the callee's sidecar to send it.
-        account = FlowAccount(hasCallerEnded: !Socket.hasFailed(socket), answerLatency: nil)
+        account = PassedSocketReport(hasCallerEnded: !Socket.hasFailed(socket), answerLatency: nil)
         receiveReset(.finished)
         return true
     }
 
     // MARK: Byte counts
 
-    var bytesSent: UInt64 { (counted ?? count()).sent }
-    var bytesReceived: UInt64 { (counted ?? count()).received }
+    var bytesSent: UInt64 { (counted ?? byteCounts()).sent }
+    var bytesReceived: UInt64 { (counted ?? byteCounts()).received }
     var answerLatency: MonotonicTime.Duration? { account?.answerLatency }
 
     /// Returns the number of bytes that the workload has sent and received, from the kernel's counters.
-    private func count() -> (sent: UInt64, received: UInt64) {
-        guard let (toWorkload, fromWorkload, end) = read() else { return (0, 0) }
+    private func byteCounts() -> (sent: UInt64, received: UInt64) {
+        guard let (toWorkload, fromWorkload, end) = readKernelCounters() else { return (0, 0) }
         let hasEnded =
             end == MESH_PEER_END_UNKNOWN ? account?.hasCallerEnded == true : end == MESH_PEER_HAS_ENDED
         return (fromWorkload - (hasEnded && fromWorkload > 0 ? 1 : 0), toWorkload)
     }
 
-    private func read() -> (toWorkload: UInt64, fromWorkload: UInt64, end: mesh_peer_end)? {
+    private func readKernelCounters() -> (toWorkload: UInt64, fromWorkload: UInt64, end: mesh_peer_end)? {
         var toWorkload = UInt64(0)
         var fromWorkload = UInt64(0)
         var end = MESH_PEER_GOES_ON
@@ -91,13 +92,13 @@ final class LentFlow: ConnectionFlow, FlowMeter {
 
     func receive(_ bytes: ByteBuffer) {}
     func receiveDatagram(_ bytes: ByteBuffer) {}
-    func receiveEnd() {}
+    func receiveEndOfStream() {}
     func becameSendable() {}
 
     /// Records the final byte counts when the callee's sidecar reports that it has stopped forwarding.
-    func receiveAccount(_ account: FlowAccount) {
+    func receiveAccount(_ account: PassedSocketReport) {
         self.account = account
-        if socket >= 0 { counted = count() }
+        if socket >= 0 { counted = byteCounts() }
     }
 
     func receiveReset(_ reason: CloseReason) {

@@ -45,7 +45,7 @@ final class SocketRelay {
             return events != 0 && events & POLLERR == 0
         }
 
-        func ready(_ events: UInt32) { relay.ready(self, events) }
+        func handleEvents(_ events: UInt32) { relay.ready(self, events) }
     }
 
     let caller = Side()
@@ -104,7 +104,7 @@ final class SocketRelay {
             // Yield, so that a busy socket can't starve the others. If it isn't polled yet, the first `watch` reports the
             // remaining input.
             guard passed < SocketEvents.turnBytes else {
-                if from.isWatched { events.watchAgain(from.descriptor, room: from.watchesRoom) }
+                if from.isWatched { events.rearm(from.descriptor, room: from.watchesRoom) }
                 return
             }
             let count = recv(from.descriptor, room.baseAddress, room.count, Int32(MSG_DONTWAIT))
@@ -114,10 +114,10 @@ final class SocketRelay {
                 if count < room.count, !from.readsUntilEmpty { from.hasInput = false }
                 guard delegate.relay(admits: count, from: from) else { return stop() }
                 let isLast = from.readsUntilEmpty && count < room.count && from.hasShutDown
-                pass(UnsafeRawBufferPointer(rebasing: room[..<count]), to: to, isLast: isLast)
+                writeOrBuffer(UnsafeRawBufferPointer(rebasing: room[..<count]), to: to, isLast: isLast)
             } else if count == 0 {
                 from.hasInput = false
-                ended(from, to)
+                forwardFIN(from, to)
             } else if errno == EAGAIN {
                 from.hasInput = false
                 from.readsUntilEmpty = false
@@ -129,7 +129,7 @@ final class SocketRelay {
 
     /// Writes `bytes` to `side`, buffering what doesn't fit. If `isLast` is true, a FIN follows immediately and is sent in the
     /// same packet.
-    private func pass(_ bytes: UnsafeRawBufferPointer, to side: Side, isLast: Bool) {
+    private func writeOrBuffer(_ bytes: UnsafeRawBufferPointer, to side: Side, isLast: Bool) {
         let flags = SocketEvents.sendFlags(isLast: isLast)
         let sent = send(side.descriptor, bytes.baseAddress, bytes.count, flags)
         guard sent < bytes.count else { return }
@@ -137,13 +137,13 @@ final class SocketRelay {
         side.unsent.append(UnsafeRawBufferPointer(rebasing: bytes[max(0, sent)...]))
         guard !side.watchesRoom else { return }
         side.watchesRoom = true
-        if side.isWatched { events.watchAgain(side.descriptor, room: true) }
+        if side.isWatched { events.rearm(side.descriptor, room: true) }
     }
 
     // MARK: Closing
 
     /// Forwards one side's FIN, after the other side has received all of its data.
-    private func ended(_ from: Side, _ to: Side) {
+    private func forwardFIN(_ from: Side, _ to: Side) {
         from.hasEnded = true
         // The callee's socket isn't shared with another process, so the close that follows is enough to send its FIN.
         if to.hasEnded, to === callee {
@@ -202,7 +202,7 @@ final class SocketRelay {
             if side.isWatched, side === caller {
                 events.unwatch(side.descriptor)
             } else {
-                events.forget(side.descriptor)
+                events.removeHandler(side.descriptor)
             }
             side.isWatched = false
             if isReset || !other(than: side).hasEnded { Socket.resetOnClose(side.descriptor) }

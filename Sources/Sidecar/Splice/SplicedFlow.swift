@@ -107,7 +107,7 @@ final class SplicedFlow: ConnectionFlow, SocketRelayDelegate {
         let answer = permit.firstSent.flatMap { sent in
             permit.firstReceived.map { sent - min($0, sent) }
         }
-        let account = FlowAccount(hasCallerEnded: relay.caller.hasEnded, answerLatency: answer)
+        let account = PassedSocketReport(hasCallerEnded: relay.caller.hasEnded, answerLatency: answer)
         link?.send(.account(stream, account))
         link?.reset(stream, reason)
         isOver = true
@@ -140,7 +140,7 @@ final class SplicedFlow: ConnectionFlow, SocketRelayDelegate {
 
     func receive(_ bytes: ByteBuffer) {}
     func receiveDatagram(_ bytes: ByteBuffer) {}
-    func receiveEnd() {}
+    func receiveEndOfStream() {}
     func becameSendable() {}
 
     func receiveReset(_ reason: CloseReason) {

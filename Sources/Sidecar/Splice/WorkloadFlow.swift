@@ -11,7 +11,7 @@ protocol StreamLink: AnyObject {
     func writeDatagram(_ bytes: ByteBuffer, on stream: StreamID, port: UInt16?)
     func finish(_ stream: StreamID)
     func reset(_ stream: StreamID, _ reason: CloseReason)
-    func consumed(_ count: Int, on stream: StreamID)
+    func reportConsumed(_ count: Int, on stream: StreamID)
     func send(_ frame: ControlFrame)
     /// Returns whether the callee's program has accepted the connection.
     func isAccepted(_ stream: StreamID) -> Bool
@@ -24,7 +24,7 @@ protocol StreamLink: AnyObject {
 extension PeerLink: StreamLink {}
 
 /// A TCP connection or UDP association of the workload, spliced onto a stream of a peer session. Used only on the event loop.
-protocol WorkloadFlow: StreamEnd {
+protocol WorkloadFlow: LocalStreamHandler {
     var handle: FlowHandle { get }
 
     /// Attaches the flow to `stream` of `link`, after which its data may be forwarded. The link checks the flow's permit.
@@ -45,7 +45,7 @@ protocol ConnectionFlow: WorkloadFlow {
 }
 
 /// A UDP flow, which is closed after a period of inactivity.
-protocol Association: WorkloadFlow {
+protocol UDPAssociation: WorkloadFlow {
     /// When the last datagram was sent or received.
     var lastUse: MonotonicTime { get }
 

@@ -56,7 +56,7 @@ final class ChannelHub: TurnHandler {
     func open(_ id: FlowHandle, on linkID: LinkID, _ open: FlowOpen, _ permit: FlowPermit) {
         guard let link = driver.sessions.links[linkID], let peer = link.peer?.certificate.identity?.workload
         else {
-            return driver.feed(.flowEnded(id, .sessionLost))
+            return driver.submit(.flowEnded(id, .sessionLost))
         }
         let configuration = driver.core.configuration
         let end = SubscriberStream(
@@ -64,16 +64,16 @@ final class ChannelHub: TurnHandler {
             ChannelSender(permitted: configuration.channels(of: configuration.publishes, for: peer)),
             hub: self)
         guard let stream = link.openStream(open, permit: permit, end: end) else {
-            return driver.feed(.flowEnded(id, .limit))
+            return driver.submit(.flowEnded(id, .limit))
         }
         end.join(link, stream)
         subscribers[id] = end
-        driver.replica.state?.watch(true)
-        driver.feed(.streamOpened(id, stream))
+        driver.replica.state?.setHasSubscribers(true)
+        driver.submit(.streamOpened(id, stream))
     }
 
     func publish(_ message: Message) {
-        if published.isEmpty { driver.socketEvents.atTurnsEnd(self) }
+        if published.isEmpty { driver.socketEvents.scheduleAtEndOfTurn(self) }
         published.append(message)
     }
 
@@ -85,10 +85,10 @@ final class ChannelHub: TurnHandler {
 
     // MARK: Subscribing
 
-    func hear(_ id: FlowHandle, on linkID: LinkID, _ stream: StreamID, _ permit: FlowPermit) {
+    func acceptPublisher(_ id: FlowHandle, on linkID: LinkID, _ stream: StreamID, _ permit: FlowPermit) {
         guard let link = driver.sessions.links[linkID], let peer = link.peer?.certificate.identity?.workload
         else {
-            return driver.feed(.deliveryFailed(id, .sessionLost))
+            return driver.submit(.deliveryFailed(id, .sessionLost))
         }
         let configuration = driver.core.configuration
         let end = PublisherStream(
@@ -96,46 +96,47 @@ final class ChannelHub: TurnHandler {
             ChannelReceiver(wanted: configuration.channels(of: configuration.subscribes, for: peer)),
             hub: self)
         publishers[id] = end
-        driver.feed(.delivered(id))
+        driver.submit(.delivered(id))
         end.join(link, stream)
         link.attach(stream, permit: permit, end: end)
-        end.stateInterest()
+        end.sendSubscriptions()
     }
 
     /// Delivers messages to the program's subscribers. `done` is called on the event loop once the state process has handled them.
     func deliver(_ messages: [Message], done: @escaping () -> Void) {
         guard let state = driver.replica.state else { return done() }
         for (channel, text) in messages { state.send(.hear(channel: channel, text: text)) }
-        state.role { _ in done() }
+        state.requestRole { _ in done() }
     }
 
     // MARK: Reconfiguring and closing
 
     /// Applies the new configuration's channel lists to the open streams. Streams that it forbids entirely have already been cut.
-    func adapt() {
+    func applyConfiguration() {
         let configuration = driver.core.configuration
         for stream in subscribers.values {
-            stream.sender.permit(configuration.channels(of: configuration.publishes, for: stream.peer))
+            stream.sender.setPermittedPatterns(
+                configuration.channels(of: configuration.publishes, for: stream.peer))
         }
         for stream in publishers.values {
             let wanted = configuration.channels(of: configuration.subscribes, for: stream.peer)
-            if stream.receiver.want(wanted) { stream.stateInterest() }
+            if stream.receiver.setSubscribedPatterns(wanted) { stream.sendSubscriptions() }
         }
     }
 
     /// Removes a stream that the core has closed.
-    func cut(_ id: FlowHandle) { _ = forget(id) }
+    func cut(_ id: FlowHandle) { _ = removeStream(id) }
 
     /// Removes a stream that the peer has closed or corrupted, and notifies the core.
-    func ended(_ id: FlowHandle, _ reason: CloseReason) {
-        if forget(id) { driver.feed(.flowEnded(id, reason)) }
+    func handleStreamEnd(_ id: FlowHandle, _ reason: CloseReason) {
+        if removeStream(id) { driver.submit(.flowEnded(id, reason)) }
     }
 
-    private func forget(_ id: FlowHandle) -> Bool {
+    private func removeStream(_ id: FlowHandle) -> Bool {
         denials[id] = nil
         if let stream = subscribers.removeValue(forKey: id) {
             past.add(stream)
-            if subscribers.isEmpty { driver.replica.state?.watch(false) }
+            if subscribers.isEmpty { driver.replica.state?.setHasSubscribers(false) }
             return true
         }
         guard let stream = publishers.removeValue(forKey: id) else { return false }
@@ -146,7 +147,7 @@ final class ChannelHub: TurnHandler {
     /// Returns whether the policy allows a message on `channel`. The first denial or would-be denial by each rule on a stream is
     /// recorded.
     func isAllowed(_ channel: [UInt8], on id: FlowHandle, _ verdicts: inout ChannelVerdicts) -> Bool {
-        guard driver.core.namesChannels else { return true }
+        guard driver.core.authorizesByChannelName else { return true }
         return verdicts.isAllowed(channel, in: driver.core.decisionEpoch) {
             let now = Now.current()
             let decision = driver.core.decide(channel: channel, on: id, at: now)
@@ -160,8 +161,8 @@ final class ChannelHub: TurnHandler {
         }
     }
 
-    func fellBehind(_ peer: WorkloadName, on id: FlowHandle) {
-        if let record = driver.core.recordOfMissing(on: id, at: Now.current()) {
+    func reportSlowSubscriber(_ peer: WorkloadName, on id: FlowHandle) {
+        if let record = driver.core.slowSubscriberRecord(on: id, at: Now.current()) {
             driver.perform(.record(record))
         }
         driver.logger.warning("subscriber \(peer) is too slow; dropping channel messages")
@@ -183,7 +184,7 @@ extension ChannelHub.Counts {
 }
 
 /// A stream that sends this workload's channel messages to a subscriber's sidecar.
-final class SubscriberStream: StreamEnd {
+final class SubscriberStream: LocalStreamHandler {
     let peer: WorkloadName
     var sender: ChannelSender
     private let id: FlowHandle
@@ -215,13 +216,13 @@ final class SubscriberStream: StreamEnd {
             if outcome == .missed { hasMissed = true }
         }
         flush()
-        if hasMissed, !isBehind { hub.fellBehind(peer, on: id) }
+        if hasMissed, !isBehind { hub.reportSlowSubscriber(peer, on: id) }
         isBehind = hasMissed || (isBehind && sender.waitingByteCount > 0)
     }
 
     private func flush() {
         guard let link else { return }
-        while isReady, let bytes = sender.take() {
+        while isReady, let bytes = sender.takeOutput() {
             isReady = link.write(ByteBuffer(bytes: bytes), on: stream)
         }
     }
@@ -232,22 +233,22 @@ final class SubscriberStream: StreamEnd {
     }
 
     func receive(_ bytes: ByteBuffer) {
-        link?.consumed(bytes.readableBytes, on: stream)
+        link?.reportConsumed(bytes.readableBytes, on: stream)
         do {
             try bytes.withUnsafeReadableBytes { try sender.receive($0) }
         } catch {
             link?.reset(stream, .protocolError)
-            hub.ended(id, .protocolError)
+            hub.handleStreamEnd(id, .protocolError)
         }
     }
 
     func receiveDatagram(_ bytes: ByteBuffer) {}
-    func receiveEnd() { receiveReset(.finished) }
-    func receiveReset(_ reason: CloseReason) { hub.ended(id, reason) }
+    func receiveEndOfStream() { receiveReset(.finished) }
+    func receiveReset(_ reason: CloseReason) { hub.handleStreamEnd(id, reason) }
 }
 
 /// A stream that receives channel messages from a publisher's sidecar.
-final class PublisherStream: StreamEnd {
+final class PublisherStream: LocalStreamHandler {
     let peer: WorkloadName
     var receiver: ChannelReceiver
     private let id: FlowHandle
@@ -269,7 +270,7 @@ final class PublisherStream: StreamEnd {
     }
 
     /// Tells the publisher which channels to send. Backpressure is ignored, because the message is short and the link buffers it.
-    func stateInterest() { _ = link?.write(ByteBuffer(bytes: receiver.interest), on: stream) }
+    func sendSubscriptions() { _ = link?.write(ByteBuffer(bytes: receiver.subscriptionFrame), on: stream) }
 
     func receive(_ bytes: ByteBuffer) {
         let count = bytes.readableBytes
@@ -281,14 +282,14 @@ final class PublisherStream: StreamEnd {
             hub.deliver(messages) { self.consumed(count) }
         } catch {
             link?.reset(stream, .protocolError)
-            hub.ended(id, .protocolError)
+            hub.handleStreamEnd(id, .protocolError)
         }
     }
 
-    private func consumed(_ count: Int) { link?.consumed(count, on: stream) }
+    private func consumed(_ count: Int) { link?.reportConsumed(count, on: stream) }
 
     func becameSendable() {}
     func receiveDatagram(_ bytes: ByteBuffer) {}
-    func receiveEnd() { receiveReset(.finished) }
-    func receiveReset(_ reason: CloseReason) { hub.ended(id, reason) }
+    func receiveEndOfStream() { receiveReset(.finished) }
+    func receiveReset(_ reason: CloseReason) { hub.handleStreamEnd(id, reason) }
 }

@@ -37,7 +37,7 @@ final class LocalReplica {
     func acquireSlot() throws(SystemError) {
         guard driver.core.configuration.hasState else { return }
         let directory = driver.paths.stateDataDirectory(driver.workload)
-        let slot = try StateSlot.take(in: directory)
+        let slot = try StateSlot.acquire(in: directory)
         stateSlot = slot
         state = StateService(
             directory: slot.directory, sockets: driver.socketEvents,
@@ -89,16 +89,16 @@ final class LocalReplica {
                 isWitness: driver.core.configuration.consistency == .witness))
         isLoading = true
         // After the timeout the workload starts while the log is still loading, and its first command blocks.
-        driver.socketEvents.later(.nanoseconds(Int64(Limits.stateStartTimeout.nanoseconds))) {
+        driver.socketEvents.schedule(.nanoseconds(Int64(Limits.stateStartTimeout.nanoseconds))) {
             [unowned self] in
-            stopWaiting()
+            finishLoading()
         }
     }
 
     private func handle(_ event: StateService.Event) {
         switch event {
         case .report(let report): handle(report)
-        case .listens(let listens): driver.feed(listens ? .stateBegan : .stateEnded)
+        case .listens(let listens): driver.submit(listens ? .stateBegan : .stateEnded)
         case .ended(let why): handleExit(why)
         case .lost(let why):
             // The launcher starts the next sidecar.
@@ -109,11 +109,11 @@ final class LocalReplica {
 
     private func handle(_ report: StateProcessReport) {
         switch report {
-        case .send(let message, let replica): driver.feed(.replicate(message, to: replica))
+        case .send(let message, let replica): driver.submit(.replicate(message, to: replica))
         case .published(let channel, let text): driver.channels.publish((channel, text))
         case .opened:
             stateTrouble = nil
-            stopWaiting()
+            finishLoading()
         case .leads(let leads):
             isLeader = leads
             // Confirm the group, because a replica that has become leader has stored it on disk.
@@ -144,7 +144,7 @@ final class LocalReplica {
 
     /// Announces that this replica is leaving. It counts as the leader until it reports otherwise, since
     /// other replicas may still need it.
-    func leave() {
+    func announceDeparture() {
         guard let state else { return }
         isLeader = true
         state.send(.leave)
@@ -170,7 +170,7 @@ final class LocalReplica {
         }
     }
 
-    private func stopWaiting() {
+    private func finishLoading() {
         guard isLoading else { return }
         isLoading = false
         driver.becomeReadyIfPossible()

@@ -20,7 +20,7 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
     private let reporter: StateReporter
     private let end: @Sendable () -> Void
     private let pulse: StateKeepalive?
-    private let scripts: ScriptWait
+    private let scripts: BusyScriptHandler
     private var replica: Replica
     private var disk: StateDisk?
     /// The background worker threads: `urgent` for jobs that clients are waiting for, and `other` for the rest.
@@ -45,13 +45,13 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
         end = around.end
         memory = Int(clamping: settings.configuration.memory)
         self.replica = replica
-        scripts = ScriptWait(loop: loop, reporter: reporter, pulse: pulse)
+        scripts = BusyScriptHandler(loop: loop, reporter: reporter, pulse: pulse)
         let engine = ScriptClient(starter: reporter) { [reporter] in
             reporter.add(.log(ScriptClient.level($0), "script: \($1)"))
         }
-        engine.meanwhile = scripts.scriptRuns
+        engine.meanwhile = scripts.pollDuringScript
         self.replica.use(engine)
-        if let pulse { self.replica.leavePulses { pulse.leave($0) } }
+        if let pulse { self.replica.leavePulses { pulse.setKeepalive($0) } }
         do {
             disk = try StateDisk(directory: around.directory) { [weak loop] outcome, duration in
                 loop?.post(isUrgent: false) { [weak self] in
@@ -71,23 +71,23 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
     }
 
     /// Runs `body` with keepalives enabled, so that other replicas know that this one is alive however long a command takes.
-    private func work(_ body: (Now) -> Void) {
+    private func withKeepalive(_ body: (Now) -> Void) {
         let now = Now.current()
-        pulse?.begins(at: now.monotonic)
+        pulse?.markBusy(at: now.monotonic)
         body(now)
     }
 
     func start() {
         replica.open(at: Now.current(), effects: &effects)
-        carryOut()
+        performEffects()
         // Handle any requests that arrived together with the settings.
-        loop.post { self.takeRequests() }
+        loop.post { self.processRequests() }
     }
 
     private func handle(_ outcome: DiskOutcome, after duration: MonotonicTime.Duration) {
         lastDuration = duration
-        work { replica.handle(outcome, at: $0, effects: &effects) }
-        carryOut()
+        withKeepalive { replica.handle(outcome, at: $0, effects: &effects) }
+        performEffects()
     }
 
     /// Schedules a disk job. A commit runs on this thread if the disk is fast, because a round trip to the disk thread would take
@@ -97,12 +97,12 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
             ownJob = job
             return
         }
-        giveAway()
+        submitDeferredJob()
         jobs += 1
         disk?.perform(job)
     }
 
-    private func giveAway() {
+    private func submitDeferredJob() {
         guard let job = ownJob else { return }
         ownJob = nil
         jobs += 1
@@ -112,8 +112,8 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
     func finishTurn() -> Bool {
         guard let job = ownJob, let disk else { return false }
         ownJob = nil
-        pulse?.awaitsDisk(at: MonotonicTime.current())
-        let (outcome, duration) = disk.performHere(job)
+        pulse?.markWaitingForDisk(at: MonotonicTime.current())
+        let (outcome, duration) = disk.performOnCurrentThread(job)
         handle(outcome, after: duration)
         return true
     }
@@ -128,7 +128,7 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
         replica.received(bytes, from: client, at: Now.current())
     }
 
-    func givenUp(_ client: ClientID, because reason: String) {
+    func willDisconnect(_ client: ClientID, because reason: String) {
         reporter.add(.log(.warning, "state: client \(client.number) is disconnected: \(reason)"))
     }
     func closed(_ client: ClientID) { replica.closed(client, at: Now.current()) }
@@ -136,21 +136,21 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
     func wantsInput(from client: ClientID) -> Bool { isReady && replica.wantsInput(from: client) }
 
     func turnEnded() {
-        work { replica.endTurn(at: $0, effects: &effects) }
-        carryOut()
+        withKeepalive { replica.endTurn(at: $0, effects: &effects) }
+        performEffects()
         reporter.flush()
         replica.takeOutput { client, bytes, closes in
             if !bytes.isEmpty { loop.write(bytes, to: client) }
-            if closes { loop.end(client) }
+            if closes { loop.closeAfterFlush(client) }
         }
         for job in replica.takeJobs() { (job.isUrgent ? workers?.urgent : workers?.other)?.perform(job) }
-        pulse?.ends()
+        pulse?.markIdle()
         scripts.turnEnded()
-        if !scripts.postponed.isEmpty { loop.post { self.takeRequests() } }
+        if !scripts.postponed.isEmpty { loop.post { self.processRequests() } }
     }
 
-    var readsLater: Bool { replica.answersAwaitDisk }
-    var wantsOutcomes: Bool { replica.wantsOutcomes }
+    var canDeferReads: Bool { replica.answersAwaitDisk }
+    var wantsImmediateWakeup: Bool { replica.wantsOutcomes }
     func nextDeadline() -> MonotonicTime? { replica.nextDeadline(at: Now.current()) }
 
     // MARK: Requests from the sidecar
@@ -158,29 +158,29 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
     func readSidecar() {
         // Read repeatedly, so that the backlog left by a long command is processed before any replica is declared dead.
         for _ in 0..<64 {
-            let input = reporter.channel.fill()
+            let input = reporter.channel.readAvailable()
             guard input != .end else { return end() }
-            takeRequests()
+            processRequests()
             guard input == .more else { return }
         }
     }
 
-    private func takeRequests() {
-        do throws(ChildChannel.Malformed) {
+    private func processRequests() {
+        do throws(ChildChannel.MalformedFrameError) {
             while let request = try nextRequest() {
-                take(request)
-                carryOut()
+                handleRequest(request)
+                performEffects()
             }
         } catch { fail("malformed message from the sidecar") }
     }
 
-    private func nextRequest() throws(ChildChannel.Malformed) -> StateRequest? {
+    private func nextRequest() throws(ChildChannel.MalformedFrameError) -> StateRequest? {
         if let request = scripts.takePostponed() { return request }
-        guard let frame = try reporter.channel.next() else { return nil }
+        guard let frame = try reporter.channel.nextFrame() else { return nil }
         return try StateRequest(frame)
     }
 
-    private func take(_ request: StateRequest) {
+    private func handleRequest(_ request: StateRequest) {
         switch request {
         case .begin: break
         case .listen: if let socket = reporter.channel.takeDescriptor() { loop.listen(socket) }
@@ -189,7 +189,7 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
         case .replicaUp(let peer): replica.replicaUp(peer, at: Now.current(), effects: &effects)
         case .replicaDown(let peer): replica.replicaDown(peer, at: Now.current(), effects: &effects)
         case .received(let message, let peer):
-            work { replica.received(message, from: peer, at: $0, effects: &effects) }
+            withKeepalive { replica.received(message, from: peer, at: $0, effects: &effects) }
         case .hear(let channel, let text): replica.hear(ByteString(text), on: ByteString(channel))
         case .watch(let isWatched): self.isWatched = isWatched
         case .role: reporter.add(.role(replica.role))
@@ -203,7 +203,7 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
         end()
     }
 
-    private func carryOut() {
+    private func performEffects() {
         // Effects don't add to this batch, because their results arrive later through the event loop.
         let batch = effects
         effects.removeAll(keepingCapacity: true)
@@ -237,9 +237,9 @@ extension StateSettings {
         let now = Now.current()
         if isStrong {
             return ReplicaDriver(
-                self, StrongReplica(strong(seed: random.next(), at: now), at: now), in: around)
+                self, StrongReplica(strongSettings(seed: random.next(), at: now), at: now), in: around)
         }
-        var replica = StateReplica(eventual(seed: random.next()), at: now)
+        var replica = StateReplica(eventualSettings(seed: random.next()), at: now)
         if workload == WorkloadName.domainStore.description {
             // Keep no log for absent replicas: the domain store's history may contain plaintext deployment orders that have since
             // been encrypted, and a new replica would receive them.
@@ -249,7 +249,7 @@ extension StateSettings {
         return ReplicaDriver(self, replica, in: around)
     }
 
-    private func strong(seed: UInt64, at now: Now) -> StrongReplica.Settings {
+    private func strongSettings(seed: UInt64, at now: Now) -> StrongReplica.Settings {
         var server = StateConfiguration()
         server.system = .machine
         server.memoryMaximum = Int(clamping: configuration.memory)
@@ -266,7 +266,7 @@ extension StateSettings {
         return settings
     }
 
-    private func eventual(seed: UInt64) -> StateReplica.Settings {
+    private func eventualSettings(seed: UInt64) -> StateReplica.Settings {
         var server = StateConfiguration()
         server.system = .machine
         server.consistency = .eventual

@@ -8,7 +8,7 @@ import Transport
 /// The thread that performs disk I/O for a state store. The state thread submits jobs, and their results are delivered in order.
 ///
 /// A slow sync delays only the jobs behind it. A sync that is faster than a round trip between two threads runs on the caller's
-/// thread instead (`performHere`).
+/// thread instead (`performOnCurrentThread`).
 ///
 /// `@unchecked Sendable`: `queue` and the flags after it are accessed only under `lock`. The directory is used by the disk thread
 /// while it has jobs, and otherwise by the submitting thread.
@@ -42,7 +42,7 @@ final class StateDisk: @unchecked Sendable {
     }
 
     /// Performs a job on the caller's thread. The caller must have received the results of all earlier jobs.
-    func performHere(_ job: DiskJob) -> (DiskOutcome, MonotonicTime.Duration) {
+    func performOnCurrentThread(_ job: DiskJob) -> (DiskOutcome, MonotonicTime.Duration) {
         guard let directory else {
             preconditionFailure("the state store's data directory was used after it was closed")
         }
@@ -72,7 +72,7 @@ final class StateDisk: @unchecked Sendable {
     // MARK: Running on the disk thread
 
     private func run() {
-        while let jobs = next() {
+        while let jobs = waitForJobs() {
             for job in jobs {
                 guard let directory else { continue }
                 let (outcome, duration) = StateDisk.perform(job, in: directory)
@@ -87,7 +87,7 @@ final class StateDisk: @unchecked Sendable {
     }
 
     /// Waits for and returns the queued jobs, or returns nil once the queue is closed and empty.
-    private func next() -> [DiskJob]? {
+    private func waitForJobs() -> [DiskJob]? {
         lock.lock()
         defer { lock.unlock() }
         while queue.isEmpty {

@@ -15,16 +15,16 @@ final class StateKeepalive: @unchecked Sendable {
 
     // MARK: Called on the state thread
 
-    func leave(_ pulse: GroupKeepalive?) { lock.withLock { self.pulse = pulse } }
+    func setKeepalive(_ pulse: GroupKeepalive?) { lock.withLock { self.pulse = pulse } }
 
-    func begins(at now: MonotonicTime) {
+    func markBusy(at now: MonotonicTime) {
         lock.withLock {
             if isAtDisk || busySince == nil { busySince = now }
             isAtDisk = false
         }
     }
 
-    func awaitsDisk(at now: MonotonicTime) {
+    func markWaitingForDisk(at now: MonotonicTime) {
         lock.withLock {
             busySince = now
             isAtDisk = true
@@ -36,7 +36,7 @@ final class StateKeepalive: @unchecked Sendable {
     }
 
     /// Records that the state thread has finished its work and is idle again.
-    func ends() {
+    func markIdle() {
         lock.withLock {
             busySince = nil
             isAtDisk = false
@@ -46,7 +46,7 @@ final class StateKeepalive: @unchecked Sendable {
     // MARK: Called on the main thread
 
     /// Returns the keepalive messages to send now on behalf of the busy state thread.
-    func due(at now: MonotonicTime) -> [(to: InstanceID, message: [UInt8])] {
+    func dueMessages(at now: MonotonicTime) -> [(to: InstanceID, message: [UInt8])] {
         lock.withLock {
             guard let pulse, let busySince else { return [] }
             return pulse.messages(at: now, busySince: busySince, isAtDisk: isAtDisk)

@@ -39,15 +39,15 @@ protocol StateLoopOwner: AnyObject {
     /// Performs work that was deferred until all replies were written. Returns true if `turnEnded` must be called again.
     func finishTurn() -> Bool
     /// Whether reading the connections can wait until posted work or a sidecar message arrives.
-    var readsLater: Bool { get }
+    var canDeferReads: Bool { get }
     /// Whether non-urgent posted work should also wake the loop immediately.
-    var wantsOutcomes: Bool { get }
+    var wantsImmediateWakeup: Bool { get }
     /// Returns the latest time at which `turnEnded` must be called, or nil if there is no deadline.
     func nextDeadline() -> MonotonicTime?
     /// The state store's `memory` limit, in bytes.
     var memory: Int { get }
     /// Called when the loop disconnects a client on its own initiative.
-    func givenUp(_ client: ClientID, because reason: String)
+    func willDisconnect(_ client: ClientID, because reason: String)
 }
 
 /// `@unchecked Sendable`: the inbox is accessed only under `lock`, and all other state only on the loop's thread.
@@ -142,7 +142,7 @@ final class StateLoop: @unchecked Sendable {
 
     /// Runs `work` on the loop's thread, in the order posted.
     ///
-    /// - Parameter isUrgent: if false, the work may wait for the next iteration, unless the owner's `wantsOutcomes` is true.
+    /// - Parameter isUrgent: if false, the work may wait for the next iteration, unless the owner's `wantsImmediateWakeup` is true.
     func post(isUrgent: Bool = true, _ work: @escaping @Sendable () -> Void) {
         lock.lock()
         inbox.append(work)
@@ -177,16 +177,16 @@ final class StateLoop: @unchecked Sendable {
         connections[Int(socket)] = connection
         clients[client] = connection
         if mesh_epoll_want(epoll, socket, connection.events, 0) != 0 { return drop(connection) }
-        if !isRead { halt(connection) }
+        if !isRead { markReadPaused(connection) }
     }
 
     /// Calls `adopt` after the owner's current call has returned.
     func adoptLater(_ socket: Int32, from address: String) {
-        if early.isEmpty { post { self.adoptEarly() } }
+        if early.isEmpty { post { self.adoptDeferred() } }
         early.append((socket, address))
     }
 
-    private func adoptEarly() {
+    private func adoptDeferred() {
         let all: [(socket: Int32, address: String)] = early
         early = []
         for (socket, address) in all { adopt(socket, from: address) }
@@ -194,7 +194,7 @@ final class StateLoop: @unchecked Sendable {
 
     /// Returns the sockets of new connections, and of idle clients with no pending replies. Doesn't call the owner, so it is safe
     /// during a script.
-    func quietSockets(_ isQuiet: (ClientID) -> Bool) -> [Int32] {
+    func idleSockets(_ isQuiet: (ClientID) -> Bool) -> [Int32] {
         for listener in listeners {
             while clients.count + early.count < clientDescriptors - 64,
                 let (socket, source) = Socket.accept(from: listener)
@@ -213,20 +213,20 @@ final class StateLoop: @unchecked Sendable {
         if connection.output.isEmpty { connection.lastTaken = MonotonicTime(nanoseconds: 0) }
         connection.output.append(bytes)
         unsent += bytes.count
-        touch(connection)
+        scheduleWrite(connection)
     }
 
     /// Rechecks with the owner whether each connection should be read.
-    func resumeReading() { for connection in clients.values { want(connection) } }
+    func resumeReading() { for connection in clients.values { updateEpollInterest(connection) } }
 
     /// Closes the client's connection once its queued output has been sent.
-    func end(_ client: ClientID) {
+    func closeAfterFlush(_ client: ClientID) {
         guard let connection = clients[client] else { return }
         connection.isEnding = true
-        touch(connection)
+        scheduleWrite(connection)
     }
 
-    private func touch(_ connection: Connection) {
+    private func scheduleWrite(_ connection: Connection) {
         guard !connection.isTouched else { return }
         connection.isTouched = true
         touched.append(connection)
@@ -235,13 +235,13 @@ final class StateLoop: @unchecked Sendable {
     private func run() {
         var ready = [mesh_readiness](repeating: mesh_readiness(), count: 128)
         while true {
-            var timeout = fallAsleep()
-            if timeout != 0, owner?.readsLater == true {
+            var timeout = prepareToSleep()
+            if timeout != 0, owner?.canDeferReads == true {
                 awaitPost(timeout)
                 timeout = 0
             }
             let count = mesh_epoll_ready(epoll, &ready, 128, timeout)
-            takeInbox()
+            runPostedWork()
             let found = ready.prefix(Int(max(0, count)))
             // Read the other replicas' messages first, however many clients are ready.
             if count == 128 || found.contains(where: { $0.descriptor == sidecar }) { owner?.readSidecar() }
@@ -252,12 +252,12 @@ final class StateLoop: @unchecked Sendable {
                 owner?.turnEnded()
                 flush()
             }
-            if !halted.isEmpty { readAgain() }
-            if unsent > Limits.stateOutputPause { giveUpOnStalled() }
+            if !halted.isEmpty { recheckPausedReads() }
+            if unsent > Limits.stateOutputPause { disconnectStalledClients() }
         }
     }
 
-    private func takeInbox() {
+    private func runPostedWork() {
         lock.lock()
         var work: [() -> Void] = []
         swap(&work, &inbox)
@@ -269,9 +269,9 @@ final class StateLoop: @unchecked Sendable {
     /// Marks the thread as asleep, so that `post` wakes it.
     ///
     /// - Returns: the poll timeout in milliseconds; -1 for no limit, or 0 if the inbox isn't empty.
-    private func fallAsleep() -> Int32 {
+    private func prepareToSleep() -> Int32 {
         let timeout = timeout()
-        let wantsAll = owner?.wantsOutcomes ?? true
+        let wantsAll = owner?.wantsImmediateWakeup ?? true
         lock.lock()
         defer { lock.unlock() }
         guard inbox.isEmpty else { return 0 }
@@ -304,7 +304,7 @@ final class StateLoop: @unchecked Sendable {
         if descriptor == pipe.0 {
             _ = Glibc.read(descriptor, buffer.baseAddress!, 64)
         } else if Int(descriptor) < connections.count, let connection = connections[Int(descriptor)] {
-            if readiness.events & UInt32(MESH_READY_OUT) != 0 { touch(connection) }
+            if readiness.events & UInt32(MESH_READY_OUT) != 0 { scheduleWrite(connection) }
             if connection.isRead {
                 if readiness.events != UInt32(MESH_READY_OUT) { read(connection) }
             } else if readiness.events & StateLoop.alwaysReported != 0 {
@@ -325,7 +325,9 @@ final class StateLoop: @unchecked Sendable {
 
     private func read(_ connection: Connection) {
         // Pause reading lazily, only when input arrives, because most clients send nothing before their reply and need no epoll change.
-        guard owner?.wantsInput(from: connection.client) == true else { return want(connection) }
+        guard owner?.wantsInput(from: connection.client) == true else {
+            return updateEpollInterest(connection)
+        }
         let count = Glibc.read(connection.descriptor, buffer.baseAddress!, buffer.count)
         if count > 0 {
             owner?.received(UnsafeRawBufferPointer(rebasing: buffer[..<count]), from: connection.client)
@@ -364,12 +366,12 @@ final class StateLoop: @unchecked Sendable {
             connection.isPaused = isSlow
             owner?.paused(connection.client, isSlow)
         }
-        want(connection)
+        updateEpollInterest(connection)
     }
 
     private var memory: Int { owner?.memory ?? 0 }
 
-    private func want(_ connection: Connection) {
+    private func updateEpollInterest(_ connection: Connection) {
         let reads = owner?.wantsInput(from: connection.client) ?? false
         let wanted =
             StateLoop.alwaysReported
@@ -378,18 +380,18 @@ final class StateLoop: @unchecked Sendable {
         guard wanted != connection.events else { return }
         connection.events = wanted
         _ = mesh_epoll_want(epoll, connection.descriptor, wanted, 1)
-        if !reads { halt(connection) }
+        if !reads { markReadPaused(connection) }
     }
 
-    private func halt(_ connection: Connection) {
+    private func markReadPaused(_ connection: Connection) {
         guard !connection.isHalted else { return }
         connection.isHalted = true
         halted.append(connection)
     }
 
     /// Rechecks the paused connections, because their requests may have been executed in this iteration without producing a reply yet.
-    private func readAgain() {
-        for connection in halted where !connection.isDropped { want(connection) }
+    private func recheckPausedReads() {
+        for connection in halted where !connection.isDropped { updateEpollInterest(connection) }
         halted.removeAll { connection in
             if !connection.isDropped, !connection.isRead { return false }
             connection.isHalted = false
@@ -398,7 +400,7 @@ final class StateLoop: @unchecked Sendable {
     }
 
     /// Disconnects clients that don't read their replies, if that has stalled them or exhausts the shared memory limit.
-    private func giveUpOnStalled() {
+    private func disconnectStalledClients() {
         let now = MonotonicTime.current()
         guard now >= nextCheck else { return }
         nextCheck = now + Limits.stateStallLook
@@ -407,11 +409,11 @@ final class StateLoop: @unchecked Sendable {
             let idle = now - connection.lastTaken
             let waiting = "\(connection.output.count) bytes of replies are queued"
             if unsent > memory, idle >= Limits.stateStallLook {
-                owner?.givenUp(
+                owner?.willDisconnect(
                     connection.client, because: "\(waiting), and the total for all clients exceeds `memory`")
                 drop(connection)
             } else if !connection.isRead, idle >= Limits.stateStallTimeout {
-                owner?.givenUp(
+                owner?.willDisconnect(
                     connection.client,
                     because:
                         "\(waiting), and none was read for \(idle.seconds) s; read replies while "

@@ -97,22 +97,22 @@ extension StateRequest {
         }
     }
 
-    init(_ frame: ChildChannel.Frame) throws(ChildChannel.Malformed) {
+    init(_ frame: ChildChannel.Frame) throws(ChildChannel.MalformedFrameError) {
         let fields = frame.fields
         self =
             switch (frame.kind, fields.count) {
             case (1, 14): .begin(try StateSettings(fields))
             case (2, 0): .listen
-            case (3, 1): .adopt(from: line(fields[0]))
-            case (4, 1): .replicaUp(try valid(InstanceID(fields[0])))
-            case (5, 1): .replicaDown(try valid(InstanceID(fields[0])))
-            case (6, 2): .received(fields[1], from: try valid(InstanceID(fields[0])))
+            case (3, 1): .adopt(from: sanitizedText(fields[0]))
+            case (4, 1): .replicaUp(try unwrapOrThrow(InstanceID(fields[0])))
+            case (5, 1): .replicaDown(try unwrapOrThrow(InstanceID(fields[0])))
+            case (6, 2): .received(fields[1], from: try unwrapOrThrow(InstanceID(fields[0])))
             case (7, 2): .hear(channel: fields[0], text: fields[1])
             case (8, 0...1): .watch(!fields.isEmpty)
             case (9, 0): .role
             case (10, 0): .leave
             case (11, 0): .close
-            default: throw ChildChannel.Malformed()
+            default: throw ChildChannel.MalformedFrameError()
             }
     }
 }
@@ -124,13 +124,13 @@ extension StateProcessReport {
             .init(1, [version, process, failures].map { field(String($0)) })
         // Truncate to one byte over the limit, so that the sidecar still detects an oversized message.
         case .send(let message, let replica):
-            .init(2, [replica.bytes, cut(message, to: Limits.stateMessageBytesMaximum + 1)])
+            .init(2, [replica.bytes, truncated(message, to: Limits.stateMessageBytesMaximum + 1)])
         case .published(let channel, let text):
             .init(
                 3,
                 [
-                    cut(channel, to: Limits.channelNameBytesMaximum + 1),
-                    cut(text, to: Limits.channelMessageBytesMaximum + 1),
+                    truncated(channel, to: Limits.channelNameBytesMaximum + 1),
+                    truncated(text, to: Limits.channelMessageBytesMaximum + 1),
                 ])
         case .opened: .init(4)
         case .leads(let leads): .init(5, leads ? [[]] : [])
@@ -146,7 +146,7 @@ extension StateProcessReport {
         }
     }
 
-    init(_ frame: ChildChannel.Frame) throws(ChildChannel.Malformed) {
+    init(_ frame: ChildChannel.Frame) throws(ChildChannel.MalformedFrameError) {
         let fields = frame.fields
         self =
             switch (frame.kind, fields.count) {
@@ -154,24 +154,27 @@ extension StateProcessReport {
                 .began(
                     version: try number(fields[0]), process: try number(fields[1]),
                     confinementFailures: try number(fields[2]))
-            case (2, 2): .send(fields[1], to: try valid(InstanceID(fields[0])))
+            case (2, 2): .send(fields[1], to: try unwrapOrThrow(InstanceID(fields[0])))
             case (3, 2): .published(channel: fields[0], text: fields[1])
             case (4, 0): .opened
             case (5, 0...1): .leads(!fields.isEmpty)
-            case (6, 1): .told(line(fields[0]))
+            case (6, 1): .told(sanitizedText(fields[0]))
             case (7, 0): .troubled(nil)
             case (7, 3):
                 .troubled(
                     GroupTrouble(
-                        kind: try valid(GroupTrouble.Kind(rawValue: line(fields[0]))), text: line(fields[1]),
-                        fix: line(fields[2])))
-            case (8, 1): .failed(line(fields[0]))
-            case (9, 2): .log(try valid(LogLevel(rawValue: line(fields[0]))), line(fields[1]))
-            case (10, 0...1): .role(fields.first.map(line))
+                        kind: try unwrapOrThrow(GroupTrouble.Kind(rawValue: sanitizedText(fields[0]))),
+                        text: sanitizedText(fields[1]),
+                        fix: sanitizedText(fields[2])))
+            case (8, 1): .failed(sanitizedText(fields[0]))
+            case (9, 2):
+                .log(
+                    try unwrapOrThrow(LogLevel(rawValue: sanitizedText(fields[0]))), sanitizedText(fields[1]))
+            case (10, 0...1): .role(fields.first.map(sanitizedText))
             case (11, 0): .startScripts
             case (12, 0): .endScripts
             case (13, 0): .working
-            default: throw ChildChannel.Malformed()
+            default: throw ChildChannel.MalformedFrameError()
             }
     }
 }
@@ -186,17 +189,19 @@ extension StateSettings {
         return words.map(field) + [replica, group.bytes, otherGroup.bytes]
     }
 
-    fileprivate init(_ fields: [[UInt8]]) throws(ChildChannel.Malformed) {
-        let words: [String] = fields.map(line)
+    fileprivate init(_ fields: [[UInt8]]) throws(ChildChannel.MalformedFrameError) {
+        let words: [String] = fields.map(sanitizedText)
         var configuration = WorkloadConfiguration.State()
-        configuration.fsync = try valid(WorkloadConfiguration.State.Fsync(rawValue: words[3]))
-        configuration.conditional = try valid(
+        configuration.fsync = try unwrapOrThrow(WorkloadConfiguration.State.Fsync(rawValue: words[3]))
+        configuration.conditional = try unwrapOrThrow(
             WorkloadConfiguration.State.ConditionalCommandPolicy(rawValue: words[4]))
         configuration.memory = try number(fields[5])
         configuration.replicas = try number(fields[6])
         self.init(
-            workload: words[0], path: words[1], replica: fields[11], group: try valid(StateGroup(fields[12])),
-            otherGroup: try valid(StateGroup(fields[13])), configuration: configuration, address: words[2],
+            workload: words[0], path: words[1], replica: fields[11],
+            group: try unwrapOrThrow(StateGroup(fields[12])),
+            otherGroup: try unwrapOrThrow(StateGroup(fields[13])), configuration: configuration,
+            address: words[2],
             isStrong: words[8] == "true", founds: UInt64(words[7]), isGuest: words[9] == "true",
             isWitness: words[10] == "true")
     }
@@ -204,22 +209,22 @@ extension StateSettings {
 
 private func field(_ text: String) -> [UInt8] { Array(text.utf8.prefix(Limits.stateTextMaximum)) }
 
-private func cut(_ bytes: [UInt8], to count: Int) -> [UInt8] {
+private func truncated(_ bytes: [UInt8], to count: Int) -> [UInt8] {
     bytes.count > count ? Array(bytes[..<count]) : bytes
 }
 
 /// Decodes a field as truncated text, with control characters replaced so that they can't break a line or affect a terminal.
-private func line(_ field: [UInt8]) -> String {
+private func sanitizedText(_ field: [UInt8]) -> String {
     String(
         decoding: field.prefix(Limits.stateTextMaximum).map { $0 < 32 || $0 == 127 ? 32 : $0 }, as: UTF8.self)
 }
 
-private func number(_ field: [UInt8]) throws(ChildChannel.Malformed) -> UInt64 {
-    try valid(UInt64(line(field)))
+private func number(_ field: [UInt8]) throws(ChildChannel.MalformedFrameError) -> UInt64 {
+    try unwrapOrThrow(UInt64(sanitizedText(field)))
 }
 
-private func valid<Value>(_ value: Value?) throws(ChildChannel.Malformed) -> Value {
-    guard let value else { throw ChildChannel.Malformed() }
+private func unwrapOrThrow<Value>(_ value: Value?) throws(ChildChannel.MalformedFrameError) -> Value {
+    guard let value else { throw ChildChannel.MalformedFrameError() }
     return value
 }
 

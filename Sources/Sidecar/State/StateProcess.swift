@@ -79,13 +79,13 @@ enum StateProcess {
             reporter.send(.failed("\(error)"))
             return end()
         }
-        watch(reporter, pulse)
+        runKeepaliveLoop(reporter, pulse)
     }
 
     private static func awaitSettings(on channel: ChildChannel) -> StateSettings? {
-        while channel.wait(for: POLLIN), channel.fill() != .end {
-            do throws(ChildChannel.Malformed) {
-                guard let frame = try channel.next() else { continue }
+        while channel.wait(for: POLLIN), channel.readAvailable() != .end {
+            do throws(ChildChannel.MalformedFrameError) {
+                guard let frame = try channel.nextFrame() else { continue }
                 if case .begin(let settings) = try StateRequest(frame) { return settings }
             } catch {}
             break
@@ -94,11 +94,13 @@ enum StateProcess {
     }
 
     /// Sends the replica's heartbeats while the state thread is busy, and releases memory after a burst of work.
-    private static func watch(_ reporter: StateReporter, _ pulse: StateKeepalive?) {
+    private static func runKeepaliveLoop(_ reporter: StateReporter, _ pulse: StateKeepalive?) {
         var look = (due: MonotonicTime.current() + .seconds(1), used: clock(), wasBusy: true)
         while !reporter.channel.wait(for: 0, milliseconds: pulse == nil ? 1000 : 200) {
             let now = MonotonicTime.current()
-            for (replica, message) in pulse?.due(at: now) ?? [] { reporter.send(.send(message, to: replica)) }
+            for (replica, message) in pulse?.dueMessages(at: now) ?? [] {
+                reporter.send(.send(message, to: replica))
+            }
             guard now >= look.due else { continue }
             // The process counts as busy if it used more than 20 ms of CPU time in the last second.
             let isBusy = clock() - look.used > 20_000

@@ -80,12 +80,12 @@ final class StateService: SocketHandler, TurnHandler {
     func start() {
         guard let directory else { return }
         guard let ends = Socket.pair(isBlocking: true) else {
-            return ended("\(SystemError("socketpair"))")
+            return scheduleRestart("\(SystemError("socketpair"))")
         }
         let channel = ChildChannel(descriptor: ends.0)
         let theirs = ChildChannel(descriptor: ends.1)
-        guard sockets.watchAll(SocketEvents.input, of: ends.0, for: self) else {
-            return ended("\(SystemError("epoll_ctl"))")
+        guard sockets.watchLevelTriggered(SocketEvents.input, of: ends.0, for: self) else {
+            return scheduleRestart("\(SystemError("epoll_ctl"))")
         }
         self.channel = channel
         startedAt = .now()
@@ -95,7 +95,7 @@ final class StateService: SocketHandler, TurnHandler {
             tellLauncher(.startState, [theirs.descriptor, STDERR_FILENO] + directory.descriptors)
             withExtendedLifetime(theirs) {}
         }
-        introduce()
+        sendInitialRequests()
     }
 
     private func startThreads(_ reporter: StateReporter, _ directory: [Int32]) {
@@ -115,10 +115,10 @@ final class StateService: SocketHandler, TurnHandler {
     /// Sends the settings to the state process, which then opens its files.
     func begin(_ settings: StateSettings) {
         self.settings = settings
-        introduce()
+        sendInitialRequests()
     }
 
-    private func introduce() {
+    private func sendInitialRequests() {
         guard let settings, channel != nil else { return }
         send(.begin(settings))
         send(.watch(isWatched))
@@ -127,12 +127,14 @@ final class StateService: SocketHandler, TurnHandler {
         waiting = []
     }
 
-    func ready(_ events: UInt32) {
+    func handleEvents(_ events: UInt32) {
         guard let channel else { return }
         if events & SocketEvents.output != 0 { flush() }
-        guard channel.fill() != .end else { return channelEnded() }
-        do throws(ChildChannel.Malformed) {
-            while let frame = try channel.next() { if failure == nil { try take(StateProcessReport(frame)) } }
+        guard channel.readAvailable() != .end else { return channelEnded() }
+        do throws(ChildChannel.MalformedFrameError) {
+            while let frame = try channel.nextFrame() {
+                if failure == nil { try handleReport(StateProcessReport(frame)) }
+            }
         } catch {
             failure = failure ?? "malformed message from the state process"
             tellLauncher(.endState, [])
@@ -141,10 +143,10 @@ final class StateService: SocketHandler, TurnHandler {
         }
     }
 
-    private func take(_ report: StateProcessReport) throws(ChildChannel.Malformed) {
+    private func handleReport(_ report: StateProcessReport) throws(ChildChannel.MalformedFrameError) {
         switch report {
         case .began(let version, let process, let failures):
-            guard processID == nil else { throw ChildChannel.Malformed() }
+            guard processID == nil else { throw ChildChannel.MalformedFrameError() }
             guard version == StateProcessReport.version else {
                 return handler(
                     .lost("the installed mesh-sidecar is a different release from the running sidecar"))
@@ -155,7 +157,7 @@ final class StateService: SocketHandler, TurnHandler {
         case .failed(let why): failure = why
         case .role(let role): questions.popFirst()?(role)
         case .startScripts:
-            guard let socket = channel?.takeDescriptor() else { throw ChildChannel.Malformed() }
+            guard let socket = channel?.takeDescriptor() else { throw ChildChannel.MalformedFrameError() }
             tellLauncher(.startScripts, [socket, STDERR_FILENO])
             Glibc.close(socket)
         case .endScripts: tellLauncher(.endScripts, [])
@@ -171,7 +173,7 @@ final class StateService: SocketHandler, TurnHandler {
         processID = nil
         failure = nil
         wantsRoom = false
-        listens(false)
+        setAcceptsReplicas(false)
         while let answer = questions.popFirst() { answer("waiting") }
         guard !isInSidecar else { return handler(.lost(why ?? "the state threads exited")) }
         // Fall back to threads in the sidecar only if the launcher has never acknowledged starting a state process.
@@ -179,7 +181,7 @@ final class StateService: SocketHandler, TurnHandler {
             isInSidecar = true
             return start()
         }
-        ended(why)
+        scheduleRestart(why)
     }
 
     /// Stops the state process permanently, and releases the directory so that another sidecar can lock it.
@@ -187,12 +189,12 @@ final class StateService: SocketHandler, TurnHandler {
         directory = nil
         if let channel = channel.take() { sockets.unwatch(channel.descriptor) }
         tellLauncher(.endState, [])
-        listens(false)
+        setAcceptsReplicas(false)
     }
 
-    private func ended(_ why: String?) {
+    private func scheduleRestart(_ why: String?) {
         if .now() - startedAt >= StateService.settled { pause = StateService.pauseMinimum }
-        sockets.later(pause) { [self] in start() }
+        sockets.schedule(pause) { [self] in start() }
         pause = min(pause * 2, StateService.pauseMaximum)
         startedAt = .now()
         restarts += 1
@@ -207,7 +209,7 @@ final class StateService: SocketHandler, TurnHandler {
         channel.add(request.frame, descriptor: descriptor)
         guard !isFlushScheduled else { return }
         isFlushScheduled = true
-        sockets.atTurnsEnd(self)
+        sockets.scheduleAtEndOfTurn(self)
     }
 
     func endTurn() {
@@ -221,17 +223,18 @@ final class StateService: SocketHandler, TurnHandler {
         let isDone = channel.flush()
         if wantsRoom == isDone {
             wantsRoom = !isDone
-            sockets.change(channel.descriptor, to: SocketEvents.input | (isDone ? 0 : SocketEvents.output))
+            sockets.changeEvents(
+                channel.descriptor, to: SocketEvents.input | (isDone ? 0 : SocketEvents.output))
         }
-        if isDone, processID != nil, settings != nil { listens(true) }
+        if isDone, processID != nil, settings != nil { setAcceptsReplicas(true) }
         guard isListening, channel.unsentBytes > Limits.stateBacklogMaximum else { return }
         let text =
             "the state has \(channel.unsentBytes) bytes unread; ignoring replicas until it catches up"
         handler(.report(.log(.warning, text)))
-        listens(false)
+        setAcceptsReplicas(false)
     }
 
-    private func listens(_ isListening: Bool) {
+    private func setAcceptsReplicas(_ isListening: Bool) {
         guard isListening != self.isListening else { return }
         self.isListening = isListening
         handler(.listens(isListening))
@@ -260,13 +263,13 @@ final class StateService: SocketHandler, TurnHandler {
     }
 
     /// Tells the state process whether other workloads subscribe. If none does, it doesn't report published messages.
-    func watch(_ isWatched: Bool) {
+    func setHasSubscribers(_ isWatched: Bool) {
         self.isWatched = isWatched
         send(.watch(isWatched))
     }
 
     /// Calls `answer` with the replica's role (`SharedState.role`), once the state process has handled all earlier requests.
-    func role(_ answer: @escaping (String?) -> Void) {
+    func requestRole(_ answer: @escaping (String?) -> Void) {
         guard channel != nil, settings != nil else { return answer("waiting") }
         questions.append(answer)
         send(.role)
@@ -288,8 +291,8 @@ final class StateService: SocketHandler, TurnHandler {
             guard now < deadline else { return false }
             let events = POLLIN | (channel.flush() ? 0 : POLLOUT)
             _ = channel.wait(for: events, milliseconds: Int32(clamping: (deadline - now).milliseconds) + 1)
-            guard channel.fill() != .end else { return true }
-            while let frame = try? channel.next() {
+            guard channel.readAvailable() != .end else { return true }
+            while let frame = try? channel.nextFrame() {
                 switch try? StateProcessReport(frame) {
                 case .log(let level, let text): handler(.report(.log(level, text)))
                 case .working: deadline = min(latest, MonotonicTime.current() + duration + .seconds(1))

@@ -16,7 +16,7 @@ struct StateSlot: @unchecked Sendable {
     let name: [UInt8]
 
     /// Locks and returns the first slot that no other process holds.
-    static func take(in parent: String) throws(SystemError) -> StateSlot {
+    static func acquire(in parent: String) throws(SystemError) -> StateSlot {
         for number in 0..<UInt32(Limits.stateSlotsMaximum) {
             let directory: StateDirectory
             do { directory = try StateDirectory(path: "\(parent)/slot-\(number)") } catch {

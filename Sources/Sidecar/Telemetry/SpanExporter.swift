@@ -38,7 +38,7 @@ final class SpanExporter {
 
     func append(_ record: FlowRecord) {
         guard queue.append(record, at: MonotonicTime.current()), timer == nil else { return }
-        arm()
+        scheduleSend()
     }
 
     /// Sends all queued spans, and calls `completion` once the collector has responded or `timeout` has passed.
@@ -58,7 +58,7 @@ final class SpanExporter {
 
     // MARK: Requests
 
-    private func arm() {
+    private func scheduleSend() {
         guard let deadline = queue.deadline else { return }
         let span = deadline - MonotonicTime.current()
         let bound = NIOLoopBound(self, eventLoop: loop)
@@ -69,29 +69,30 @@ final class SpanExporter {
     }
 
     private func sendNext() {
-        let records = queue.take(at: MonotonicTime.current(), isLast: drained != nil)
+        let records = queue.takeNextBatch(at: MonotonicTime.current(), isLast: drained != nil)
         guard !records.isEmpty else {
-            if timer == nil { arm() }
+            if timer == nil { scheduleSend() }
             return
         }
         resolve { [self] address in
-            guard let address else { return replied(.later, why: "cannot resolve \(endpoint.host)") }
+            guard let address else { return handleReply(.later, why: "cannot resolve \(endpoint.host)") }
             HTTPPost(
                 address: address, authority: endpoint.authority, path: endpoint.path,
-                contentType: "application/x-protobuf", body: FlowSpans.request(records, from: source)
+                contentType: "application/x-protobuf",
+                body: FlowSpans.encodeExportRequest(records, from: source)
             ).send(on: loop, timeout: Limits.spanTimeout) { [self] answer in
-                guard let answer else { return replied(.later, why: "no response") }
-                replied(
+                guard let answer else { return handleReply(.later, why: "no response") }
+                handleReply(
                     SpanQueue.reply(status: answer.status), why: "HTTP status \(answer.status)",
                     wait: answer.retryAfter, partly: PartialSuccess(response: answer.body))
             }
         }
     }
 
-    private func replied(
+    private func handleReply(
         _ reply: SpanQueue.Reply, why: String, wait: UInt64? = nil, partly: PartialSuccess? = nil
     ) {
-        queue.replied(
+        queue.handleReply(
             reply, at: MonotonicTime.current(), rejected: partly?.rejected ?? 0,
             wait: wait.map { .seconds(min($0, Limits.spanWaitMaximum.milliseconds / 1000)) },
             jitter: UInt8.random(in: 0...255))
@@ -111,7 +112,7 @@ final class SpanExporter {
             if queue.isEmpty || fails { return concludeDrain() }
             return sendNext()
         }
-        if timer == nil { arm() }
+        if timer == nil { scheduleSend() }
     }
 
     private func resolve(_ completion: @escaping (SocketAddress?) -> Void) {

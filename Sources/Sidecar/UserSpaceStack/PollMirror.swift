@@ -34,7 +34,7 @@ final class PollMirror {
 
     /// Registers the `events` that libslirp wants for `descriptor`. Returns the index by which it queries the result, which is
     /// the descriptor itself.
-    func want(_ descriptor: Int32, _ events: Int32) -> Int32 {
+    func register(_ descriptor: Int32, _ events: Int32) -> Int32 {
         let index = Int(descriptor)
         if index >= entries.count {
             entries += Array(repeating: Entry(), count: index + 1 - entries.count)
@@ -82,7 +82,7 @@ final class PollMirror {
     }
 
     /// Returns whether libslirp has reported in this round that it has data to write to the socket.
-    func hasToWrite(_ descriptor: Int32) -> Bool {
+    func hasPendingWrite(_ descriptor: Int32) -> Bool {
         let index = Int(descriptor)
         guard index >= 0, index < entries.count, entries[index].round == round else { return false }
         return entries[index].wanted & PollMirror.write.asked != 0

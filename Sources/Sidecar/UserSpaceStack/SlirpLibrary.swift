@@ -15,15 +15,15 @@ struct SlirpLibrary {
         @convention(c) (OpaquePointer, UnsafeMutablePointer<UInt32>, SlirpAddPollCb, Context) -> Void
     let poll: @convention(c) (OpaquePointer, Int32, SlirpGetREventsCb, Context) -> Void
 
-    struct Missing: Error, CustomStringConvertible {
+    struct LoadError: Error, CustomStringConvertible {
         let description = dlerror().map { String(cString: $0) } ?? StackLaunch.library
     }
 
     /// Loads libslirp. Must be called before entering the sandbox, while the host's files are still visible.
-    init() throws(Missing) {
-        guard let library = dlopen(StackLaunch.library, RTLD_NOW) else { throw Missing() }
-        func function<Function>(_ name: String) throws(Missing) -> Function {
-            guard let address = dlsym(library, name) else { throw Missing() }
+    init() throws(LoadError) {
+        guard let library = dlopen(StackLaunch.library, RTLD_NOW) else { throw LoadError() }
+        func function<Function>(_ name: String) throws(LoadError) -> Function {
+            guard let address = dlsym(library, name) else { throw LoadError() }
             return unsafeBitCast(address, to: Function.self)
         }
         new = try function("slirp_new")

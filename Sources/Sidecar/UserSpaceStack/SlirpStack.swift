@@ -83,11 +83,11 @@ final class SlirpStack {
         var timeout = UInt32.max
         library.fillPolls(
             slirp, &timeout,
-            { descriptor, events, opaque in Context.of(opaque).poll.want(descriptor, events) },
+            { descriptor, events, opaque in Context.of(opaque).poll.register(descriptor, events) },
             context.toOpaque())
         change()
         poll.endRound()
-        return SlirpClock.wait(timeout)
+        return SlirpClock.realMilliseconds(timeout)
     }
 
     /// Runs libslirp's timers and, if `socketsToo` is true, handles the ready sockets. Pass false while the workload's TAP device
@@ -124,7 +124,7 @@ final class SlirpStack {
         table.register_poll_fd = { descriptor, opaque in
             guard descriptor >= 0 else { return }
             SlirpStack.raiseSendBuffer(descriptor)
-            SlirpStack.watchOtherEnd(descriptor)
+            SlirpStack.enableKeepalive(descriptor)
             Context.of(opaque).delegate.slirpOpened(descriptor)
         }
         table.unregister_poll_fd = { descriptor, opaque in
@@ -144,7 +144,7 @@ final class SlirpStack {
 
     /// Enables TCP keepalive on an outside socket. libslirp answers the workload's own probes, so a program would otherwise never
     /// learn that the remote host is down. Non-TCP sockets reject the first option.
-    private static func watchOtherEnd(_ descriptor: Int32) {
+    private static func enableKeepalive(_ descriptor: Int32) {
         for (option, limit) in [
             (TCP_KEEPIDLE, Limits.keepaliveIdleSeconds), (TCP_KEEPINTVL, Limits.keepaliveIntervalSeconds),
             (TCP_KEEPCNT, Limits.keepaliveProbesMaximum),

@@ -9,10 +9,10 @@ struct SocketChurn {
     private var closes = 0
     private var periodStart = MonotonicTime(nanoseconds: 0)
 
-    mutating func closed() { closes += 1 }
+    mutating func recordClose() { closes += 1 }
 
     /// Returns whether the churn is now high, or nil if that hasn't changed.
-    mutating func change(at now: MonotonicTime) -> Bool? {
+    mutating func churnTransition(at now: MonotonicTime) -> Bool? {
         let isReached = closes >= Self.closesMinimum
         guard isReached || now - periodStart >= Self.period else { return nil }
         defer {

@@ -17,7 +17,7 @@ struct StackChannel {
         var flow: Int32 = -1
     }
 
-    enum Received {
+    enum ReceiveResult {
         case message(ArraySlice<UInt8>, flow: Int32)
         case nothing
         /// The other end has closed, or has sent a malformed message.
@@ -59,7 +59,7 @@ struct StackChannel {
         return true
     }
 
-    mutating func receive() -> Received {
+    mutating func receive() -> ReceiveResult {
         var flow: Int32 = -1
         var count = 0
         var sender: pid_t = 0

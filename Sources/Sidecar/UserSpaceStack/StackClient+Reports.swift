@@ -8,27 +8,29 @@ import SidecarLogic
 import Workloads
 
 extension StackClient {
-    func takeReports() {
+    func readReports() {
         for _ in 0..<StackClient.messagesAtOnce {
             guard running != nil else { return }
             switch running?.channel.receive() {
             case .message(let bytes, let flow):
                 do throws(StackMessageError) {
-                    if !take(try StackReport(bytes), flow: flow) { return end("protocol violation") }
+                    if !handleReport(try StackReport(bytes), flow: flow) {
+                        return stopProcess("protocol violation")
+                    }
                 } catch {
                     if flow >= 0 { close(flow) }
-                    return end("\(error)")
+                    return stopProcess("\(error)")
                 }
-            case .end: return end("control socket closed")
+            case .end: return stopProcess("control socket closed")
             case .nothing, nil: return
             }
         }
     }
 
     /// Handles a report. Returns false if it violates the protocol.
-    private func take(_ report: StackReport, flow: Int32) -> Bool {
+    private func handleReport(_ report: StackReport, flow: Int32) -> Bool {
         if case .flow(let id, let tuple) = report {
-            return take(flow, id.number, tuple)
+            return handleReport(flow, id.number, tuple)
         }
         guard flow < 0 else {
             close(flow)
@@ -36,21 +38,22 @@ extension StackClient {
         }
         switch report {
         case .ready, .flow: break
-        case .settled: settled(DrainBacklog())
+        case .settled: completeBacklogRequest(DrainBacklog())
         case .backlog(let connections, let bytes):
-            settled(DrainBacklog(connections: Int(connections), bytes: Int(bytes)))
+            completeBacklogRequest(DrainBacklog(connections: Int(connections), bytes: Int(bytes)))
         case .ended(let id, let isClean):
             guard id.number <= StackClient.numberMask else { return false }
-            delegate?.stack(self, ended: ownID(id.number), isClean: isClean)
+            delegate?.stack(self, ended: globalQuestionID(id.number), isClean: isClean)
         case .counters(let counters): delegate?.stack(self, counts: counters)
         case .question(let id, let tuple):
-            guard isVirtual(tuple), admit(id.number, tuple) else { return false }
+            guard isToVirtualIP(tuple), recordQuestion(id.number, tuple) else { return false }
             delegate?.stack(
-                self, asks: ownID(id.number), from: Endpoint(tuple.source), to: Endpoint(tuple.destination))
+                self, asks: globalQuestionID(id.number), from: Endpoint(tuple.source),
+                to: Endpoint(tuple.destination))
         case .datagram(let tuple, let data):
             let isQuestion: Bool =
-                tuple.source.address == settings.own && answersQuestions(at: Endpoint(tuple.destination))
-            guard isVirtual(tuple) || isQuestion else { return false }
+                tuple.source.address == settings.own && interceptsDNS(at: Endpoint(tuple.destination))
+            guard isToVirtualIP(tuple) || isQuestion else { return false }
             delegate?.stack(
                 self, received: data, from: Endpoint(tuple.source), to: Endpoint(tuple.destination))
         case .egress(let report):
@@ -62,7 +65,7 @@ extension StackClient {
         return true
     }
 
-    private func take(_ flow: Int32, _ number: UInt64, _ tuple: FourTuple) -> Bool {
+    private func handleReport(_ flow: Int32, _ number: UInt64, _ tuple: FourTuple) -> Bool {
         guard flow >= 0, mesh_is_unix_stream(flow) == 1, mayOpen(number, tuple) else {
             if flow >= 0 { close(flow) }
             return false
@@ -75,7 +78,7 @@ extension StackClient {
             return true
         }
         delegate.stack(
-            self, opened: flow, for: ownID(number), from: Endpoint(tuple.source),
+            self, opened: flow, for: globalQuestionID(number), from: Endpoint(tuple.source),
             to: Endpoint(tuple.destination))
         return true
     }
@@ -86,17 +89,17 @@ extension StackClient {
         if let known = running?.questions.removeValue(forKey: number) {
             return known.isOpen && known.tuple == tuple
         }
-        return isVirtual(tuple) && served[tuple.destination] != nil
+        return isToVirtualIP(tuple) && served[tuple.destination] != nil
     }
 
-    private func isVirtual(_ tuple: FourTuple) -> Bool {
+    private func isToVirtualIP(_ tuple: FourTuple) -> Bool {
         settings.datapath == .slirp && tuple.source.address == settings.own
             && meshRange.isDialableAddress(tuple.destination.address)
     }
 
     /// Records a connection query from the stack, evicting the oldest (lowest-numbered) at the limit. Some never lead to a flow,
     /// because the workload gave up or the stack timed out.
-    private func admit(_ number: UInt64, _ tuple: FourTuple) -> Bool {
+    private func recordQuestion(_ number: UInt64, _ tuple: FourTuple) -> Bool {
         guard number <= StackClient.numberMask, let count = running?.questions.count,
             running?.questions[number] == nil
         else { return false }
@@ -116,7 +119,7 @@ extension StackClient {
     static let generationMask: UInt64 = 1 << 24 - 1
 
     /// Returns a query ID that is unique across restarts, by combining the stack's query number with its process generation.
-    private func ownID(_ number: UInt64) -> StackQuestionID {
-        StackQuestionID(number: generation << StackClient.generationShift | number)
+    private func globalQuestionID(_ number: UInt64) -> StackConnectionID {
+        StackConnectionID(number: generation << StackClient.generationShift | number)
     }
 }

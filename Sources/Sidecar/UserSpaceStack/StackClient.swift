@@ -94,20 +94,20 @@ package final class StackClient {
     /// Starts waiting for the workload's first frame. Call this once, on the event loop.
     package func start() {
         hasStarted = true
-        begin()
+        startOrAwaitFrame()
     }
 
     /// Starts the process immediately if programs may be waiting on orphaned connections; otherwise waits for a frame.
-    private func begin() {
-        if delegate?.orphans(of: self).isEmpty == false { startProcess() } else { awaitFrame() }
+    private func startOrAwaitFrame() {
+        if delegate?.orphanedConnections(of: self).isEmpty == false { startProcess() } else { awaitFrame() }
     }
 
     private func awaitFrame() {
-        events.watchOnce(settings.tap, for: Readable { [weak self] in self?.frameCame() })
+        events.watchOnce(settings.tap, for: ReadableHandler { [weak self] in self?.handleFirstFrame() })
     }
 
     /// Starts the process without waiting for a frame, because a datagram is about to be sent to the workload.
-    func wake() {
+    func startProcessNow() {
         guard hasStarted, running == nil, !isPaused else { return }
         events.unwatch(settings.tap)
         startProcess()
@@ -115,16 +115,16 @@ package final class StackClient {
 
     /// Reports that a descriptor is readable without reading from it. Used for the TAP, whose frames belong to the stack's
     /// process, and for the socket whose messages carry descriptors.
-    private final class Readable: SocketHandler {
+    private final class ReadableHandler: SocketHandler {
         private let body: () -> Void
         init(_ body: @escaping () -> Void) { self.body = body }
-        func ready(_ events: UInt32) { body() }
+        func handleEvents(_ events: UInt32) { body() }
     }
 
     /// Permanently stops the process, and stops waiting for frames.
     package func stop() {
         guard hasStarted else { return }
-        end(nil)
+        stopProcess(nil)
         events.unwatch(settings.tap)
         hasStarted = false
     }
@@ -132,22 +132,22 @@ package final class StackClient {
     /// Asks the stack to process the exited workload's last frames, and to close the connections that it has fully delivered.
     ///
     /// - Parameter body: called with the remaining backlog, or nil if the process doesn't respond in time.
-    package func settle(atMost duration: TimeAmount, _ body: @escaping (DrainBacklog?) -> Void) {
+    package func measureBacklog(atMost duration: TimeAmount, _ body: @escaping (DrainBacklog?) -> Void) {
         guard running != nil else { return body(DrainBacklog()) }
         let timeout = events.eventLoop.assumeIsolated().scheduleTask(in: duration) { [weak self] () -> Void in
-            self?.settled(nil)
+            self?.completeBacklogRequest(nil)
         }
         settling = (body, timeout)
-        command(.settle)
+        sendCommand(.settle)
     }
 
     /// Resets all egress connections, and calls `body` once the stack has reported them.
-    package func abandon(atMost duration: TimeAmount, _ body: @escaping () -> Void) {
-        command(.abandon)
-        settle(atMost: duration) { _ in body() }
+    package func resetEgressConnections(atMost duration: TimeAmount, _ body: @escaping () -> Void) {
+        sendCommand(.abandon)
+        measureBacklog(atMost: duration) { _ in body() }
     }
 
-    func settled(_ backlog: DrainBacklog?) {
+    func completeBacklogRequest(_ backlog: DrainBacklog?) {
         guard let (body, timeout) = settling.take() else { return }
         timeout.cancel()
         body(backlog)
@@ -155,7 +155,7 @@ package final class StackClient {
 
     // MARK: Commands to the stack
 
-    package func answer(_ id: StackQuestionID, _ answer: StackAnswer) {
+    package func answer(_ id: StackConnectionID, _ answer: StackAnswer) {
         let number = id.number & StackClient.numberMask
         guard id.number >> StackClient.generationShift == generation, let known = running?.questions[number],
             !known.isOpen
@@ -165,7 +165,7 @@ package final class StackClient {
         case .refuse: running?.questions[number] = nil
         case .wait: break
         }
-        command(.answer(StackQuestionID(number: number), answer))
+        sendCommand(.answer(StackConnectionID(number: number), answer))
     }
 
     /// Lets the stack accept connections to `endpoint` without querying the delegate, until `withdraw`. Has no effect if there
@@ -177,30 +177,30 @@ package final class StackClient {
         if served.count >= Limits.stackForwardsMaximum { served = served.filter(\.value) }
         guard served.count < Limits.stackForwardsMaximum else { return }
         served[endpoint] = true
-        command(.serve(endpoint))
+        sendCommand(.serve(endpoint))
     }
 
     package func withdraw(_ endpoint: Endpoint) {
         guard let endpoint = IPv4Endpoint(endpoint), served[endpoint] == true else { return }
         served[endpoint] = false
-        command(.withdraw(endpoint))
+        sendCommand(.withdraw(endpoint))
     }
 
     /// Makes the stack forward to the sidecar the DNS queries for these name servers outside the mesh, replacing any earlier list.
-    package func answerQuestions(at servers: [Endpoint]) {
+    package func interceptDNS(at servers: [Endpoint]) {
         let current = Set(servers.compactMap { IPv4Endpoint($0) }.filter { !meshRange.contains($0.address) })
         for former in served.keys where !meshRange.contains(former.address) && !current.contains(former) {
             withdraw(Endpoint(former))
         }
         for server in current where served[server] != true && served.count < Limits.stackForwardsMaximum {
             served[server] = true
-            command(.serve(server))
+            sendCommand(.serve(server))
         }
     }
 
     /// Returns whether the sidecar answers DNS queries sent to `server`. Also true for a former server, because a query may still
     /// be in transit.
-    package func answersQuestions(at server: Endpoint) -> Bool {
+    package func interceptsDNS(at server: Endpoint) -> Bool {
         IPv4Endpoint(server).map { !meshRange.contains($0.address) && served[$0] != nil } ?? false
     }
 
@@ -221,22 +221,22 @@ package final class StackClient {
     /// Sends the workload a port unreachable error for its datagram from `source`, so that its program gets ECONNREFUSED.
     package func refuse(datagramFrom source: Endpoint, to destination: Endpoint) {
         guard let tuple = FourTuple(source, destination) else { return }
-        command(.unreachable(tuple))
+        sendCommand(.unreachable(tuple))
     }
 
     /// Resets the workload's connection immediately.
     package func reset(from source: Endpoint, to destination: Endpoint) {
-        if let tuple = FourTuple(source, destination) { command(.reset(tuple)) }
+        if let tuple = FourTuple(source, destination) { sendCommand(.reset(tuple)) }
     }
 
     /// Resets the workload's connection after delivering the data already written to its socket.
     package func resetAfterData(from source: Endpoint, to destination: Endpoint) {
-        if let tuple = FourTuple(source, destination) { command(.resetAfterData(tuple)) }
+        if let tuple = FourTuple(source, destination) { sendCommand(.resetAfterData(tuple)) }
     }
 
     /// Tells the stack that the socket's EOF is a clean close, which it should forward to the workload as a FIN.
     package func finish(from source: Endpoint, to destination: Endpoint) {
-        if let tuple = FourTuple(source, destination) { command(.finish(tuple)) }
+        if let tuple = FourTuple(source, destination) { sendCommand(.finish(tuple)) }
     }
 
     /// Allows TCP and UDP flows to `endpoint` until the given time. A nil time means until revoked, and is used for addresses
@@ -258,7 +258,7 @@ package final class StackClient {
         guard allowances.count + newCount <= Limits.stackAllowancesMaximum else { return false }
         for allowance in wanted {
             allowances[allowance] = .some(until)
-            command(.allow(endpoint, allowance.flowProtocol, until: until))
+            sendCommand(.allow(endpoint, allowance.flowProtocol, until: until))
         }
         return true
     }
@@ -268,7 +268,7 @@ package final class StackClient {
         guard let endpoint = IPv4Endpoint(endpoint) else { return }
         for flowProtocol in [FlowProtocol.tcp, .udp] {
             allowances[Allowance(endpoint: endpoint, flowProtocol: flowProtocol)] = nil
-            command(.revoke(endpoint, flowProtocol))
+            sendCommand(.revoke(endpoint, flowProtocol))
         }
     }
 
@@ -282,13 +282,13 @@ package final class StackClient {
         }
         guard ranges[range] != nil || ranges.count < Limits.stackRangesMaximum else { return false }
         ranges[range] = .some(until)
-        command(.allowRange(range, until: until))
+        sendCommand(.allowRange(range, until: until))
         return true
     }
 
     package func revoke(_ range: EgressRange) {
         ranges[range] = nil
-        command(.revokeRange(range))
+        sendCommand(.revokeRange(range))
     }
 
     private func dropExpired() {
@@ -299,10 +299,10 @@ package final class StackClient {
 
     /// Sends a command to the stack's process. Does nothing if none is running, because the next one receives the allow-list when
     /// it starts.
-    private func command(_ command: StackCommand) {
+    private func sendCommand(_ command: StackCommand) {
         guard running != nil else { return }
         if running?.channel.send(StackChannel.Packet(bytes: command.encoded())) == false {
-            return end("not accepting commands")
+            return stopProcess("not accepting commands")
         }
         flushSoon()
     }
@@ -310,7 +310,7 @@ package final class StackClient {
     private func flushSoon() {
         guard let running, running.channel.isBlocked, !running.isFlushing else { return }
         self.running?.isFlushing = true
-        events.later(.milliseconds(5)) { [weak self] in
+        events.schedule(.milliseconds(5)) { [weak self] in
             self?.running?.isFlushing = false
             self?.running?.channel.flush()
             self?.flushSoon()
@@ -319,63 +319,65 @@ package final class StackClient {
 
     // MARK: Process lifecycle
 
-    private func frameCame() { if hasStarted, running == nil { startProcess() } }
+    private func handleFirstFrame() { if hasStarted, running == nil { startProcess() } }
 
     private func startProcess() {
         guard let (channel, processEnd) = Socket.pair(.packets, isBlocking: false) else {
             delegate?.stack(self, ended: "failed to start: \(SystemError("socketpair"))")
-            return waitAgain()
+            return scheduleRestart()
         }
         defer { close(processEnd) }
         generation = (generation &+ 1) & StackClient.generationMask
         running = Running(
             channel: StackChannel(descriptor: channel), startedAt: MonotonicTime.current())
         guard
-            events.watchAll(
-                SocketEvents.input, of: channel, for: Readable { [weak self] in self?.takeReports() })
-        else { return end("cannot poll the control socket: \(SystemError("epoll_ctl"))") }
+            events.watchLevelTriggered(
+                SocketEvents.input, of: channel, for: ReadableHandler { [weak self] in self?.readReports() })
+        else { return stopProcess("cannot poll the control socket: \(SystemError("epoll_ctl"))") }
         // Queue the allow-list before starting the process, because a frame is usually waiting and would otherwise be refused.
         queueInitialCommands()
         guard running != nil else { return }
-        do { try settings.starter.startStack(channel: processEnd) } catch { end("failed to start: \(error)") }
+        do { try settings.starter.startStack(channel: processEnd) } catch {
+            stopProcess("failed to start: \(error)")
+        }
     }
 
     private func queueInitialCommands() {
-        command(.exchangeEnds)
+        sendCommand(.exchangeEnds)
         let now = MonotonicTime.current()
         served = served.filter(\.value)
-        for endpoint in served.keys { command(.serve(endpoint)) }
+        for endpoint in served.keys { sendCommand(.serve(endpoint)) }
         for (allowance, until) in allowances where until.map({ now < $0 }) ?? true {
-            command(.allow(allowance.endpoint, allowance.flowProtocol, until: until))
+            sendCommand(.allow(allowance.endpoint, allowance.flowProtocol, until: until))
         }
         for (range, until) in ranges where until.map({ now < $0 }) ?? true {
-            command(.allowRange(range, until: until))
+            sendCommand(.allowRange(range, until: until))
         }
-        for tuple in delegate?.orphans(of: self) ?? [] { command(.disown(tuple)) }
+        for tuple in delegate?.orphanedConnections(of: self) ?? [] { sendCommand(.disown(tuple)) }
     }
 
     /// Stops the stack's process. If there is a `reason`, reports it and schedules a restart; nil means a deliberate stop.
-    func end(_ reason: String?) {
+    func stopProcess(_ reason: String?) {
         guard var running else { return }
         self.running = nil
         events.unwatch(running.channel.descriptor)
         running.channel.end()
         settings.starter.endStack()
-        settled(DrainBacklog())
+        completeBacklogRequest(DrainBacklog())
         guard let reason else { return }
         if MonotonicTime.current() - running.startedAt >= StackClient.goodLife {
             pause = StackClient.pauses.lowerBound
         }
         delegate?.stack(self, ended: reason)
-        waitAgain()
+        scheduleRestart()
     }
 
     /// Waits for the backoff before allowing a new process to start. Frames queue in the TAP device meanwhile.
-    private func waitAgain() {
+    private func scheduleRestart() {
         isPaused = true
-        events.later(pause) { [weak self] in
+        events.schedule(pause) { [weak self] in
             self?.isPaused = false
-            if let self, hasStarted, running == nil { begin() }
+            if let self, hasStarted, running == nil { startOrAwaitFrame() }
         }
         pause = min(pause * 2, StackClient.pauses.upperBound)
     }

@@ -12,14 +12,14 @@ package protocol StackClientDelegate: AnyObject {
     /// Called when the workload opens a TCP connection to a virtual IP. The connection is held until `answer` is called, which
     /// must happen within `Limits.stackAnswerTime`, or within `Limits.stackWaitTime` after `wait`.
     func stack(
-        _ stack: StackClient, asks id: StackQuestionID, from source: Endpoint, to destination: Endpoint)
+        _ stack: StackClient, asks id: StackConnectionID, from source: Endpoint, to destination: Endpoint)
     /// Called when an approved connection is established. `flow` is a connected, non-blocking Unix stream socket that the
     /// delegate must close. Its EOF means a FIN only if a separate message says so (`StackConnection`).
     func stack(
-        _ stack: StackClient, opened flow: CInt, for id: StackQuestionID, from source: Endpoint,
+        _ stack: StackClient, opened flow: CInt, for id: StackConnectionID, from source: Endpoint,
         to destination: Endpoint)
     /// Called when the workload has sent a FIN after the data in the connection's socket (`isClean`), or the connection was reset.
-    func stack(_ stack: StackClient, ended id: StackQuestionID, isClean: Bool)
+    func stack(_ stack: StackClient, ended id: StackConnectionID, isClean: Bool)
     /// Called when the workload sends a datagram to a virtual IP. The delegate may respond with `send` or `refuse`.
     func stack(
         _ stack: StackClient, received datagram: [UInt8], from source: Endpoint, to destination: Endpoint)
@@ -30,11 +30,11 @@ package protocol StackClientDelegate: AnyObject {
     /// that it was handed. The next frame starts a new process.
     func stack(_ stack: StackClient, ended reason: String)
     /// Returns the workload's connections that a previous stack process was carrying, each with the workload as its source.
-    func orphans(of stack: StackClient) -> [FourTuple]
+    func orphanedConnections(of stack: StackClient) -> [FourTuple]
 }
 
 extension StackClientDelegate {
-    package func orphans(of stack: StackClient) -> [FourTuple] { [] }
+    package func orphanedConnections(of stack: StackClient) -> [FourTuple] { [] }
 }
 
 extension EgressReport {
@@ -57,7 +57,7 @@ extension EgressReport {
     }
 }
 
-extension EgressReport.End {
+extension EgressReport.CloseCause {
     var reason: CloseReason {
         switch self {
         case .finished: .finished

@@ -7,13 +7,13 @@ import SidecarLogic
 /// A Unix socket can't be reset, and its EOF looks the same when a process dies. So each side tells the other how the connection
 /// ends, and an EOF without that message is treated as a reset.
 final class StackConnection {
-    let id: StackQuestionID
+    let id: StackConnectionID
     private weak var stack: StackClient?
     /// The peer's virtual endpoint, and the workload's own endpoint.
     private let peer: Endpoint
     private let workload: Endpoint
 
-    init(_ id: StackQuestionID, from workload: Endpoint, to peer: Endpoint, in stack: StackClient) {
+    init(_ id: StackConnectionID, from workload: Endpoint, to peer: Endpoint, in stack: StackClient) {
         self.id = id
         self.workload = workload
         self.peer = peer

@@ -44,13 +44,13 @@ struct TAPDevice {
         let count = Glibc.read(descriptor, buffer.baseAddress, buffer.count)
         guard count > 0 else { return nil }
         let frame = UnsafeMutableRawBufferPointer(rebasing: buffer[0..<count])
-        OffloadedChecksum.complete(frame)
+        OffloadedChecksum.fillIn(frame)
         return UnsafeRawBufferPointer(frame)
     }
 
     mutating func delayAcknowledgements() { delays = true }
 
-    mutating func endDelay() {
+    mutating func flushDelayedAcks() {
         delays = false
         writeDelayed()
     }
@@ -65,7 +65,7 @@ struct TAPDevice {
         guard delays else { return writeNow(frame) }
         let acknowledgement = BareAcknowledgement(frame.bytes)
         if let earlier = delayed?.acknowledgement {
-            if let acknowledgement, earlier.isOvertaken(by: acknowledgement) {
+            if let acknowledgement, earlier.isSuperseded(by: acknowledgement) {
                 delayed = nil
             } else {
                 writeDelayed()
@@ -79,7 +79,7 @@ struct TAPDevice {
     }
 
     private mutating func writeNow(_ frame: UnsafeRawBufferPointer) {
-        if queue.isEmpty, put(frame) { return }
+        if queue.isEmpty, tryWrite(frame) { return }
         guard queue.count < Limits.stackFramesMaximum else {
             droppedCount &+= 1
             return
@@ -89,13 +89,13 @@ struct TAPDevice {
 
     mutating func flush() {
         var sent = 0
-        while sent < queue.count, queue[sent].withUnsafeBytes(put) { sent += 1 }
+        while sent < queue.count, queue[sent].withUnsafeBytes(tryWrite) { sent += 1 }
         queue.removeFirst(sent)
     }
 
     /// Writes a frame, and returns false if the device is full. Other errors, such as the device being down, drop the frame
     /// because waiting wouldn't help.
-    private func put(_ frame: UnsafeRawBufferPointer) -> Bool {
+    private func tryWrite(_ frame: UnsafeRawBufferPointer) -> Bool {
         let count = Glibc.write(descriptor, frame.baseAddress, frame.count)
         return count >= 0 || errno != EAGAIN && errno != ENOBUFS
     }

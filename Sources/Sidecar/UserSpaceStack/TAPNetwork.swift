@@ -52,7 +52,7 @@ final class TAPNetwork: StackClientDelegate {
         refreshHostNameServers()
         if isSlirp {
             stack.serve(driver.range.nameService)
-            driver.feed(.seesRefusedDials)
+            driver.submit(.seesRefusedDials)
         }
         for listener in listeners where listener.flowProtocol == .tcp { stack.serve(listener.endpoint) }
         for (endpoint, until) in pendingEndpoints { allowEgress(endpoint, until) }
@@ -101,7 +101,7 @@ final class TAPNetwork: StackClientDelegate {
     // MARK: TCP to virtual addresses
 
     func stack(
-        _ stack: StackClient, asks id: StackQuestionID, from source: Endpoint, to destination: Endpoint
+        _ stack: StackClient, asks id: StackConnectionID, from source: Endpoint, to destination: Endpoint
     ) {
         let listener = StackListener(destination, .tcp)
         if destination == driver.range.nameService || listeners.contains(listener) {
@@ -112,7 +112,7 @@ final class TAPNetwork: StackClientDelegate {
     }
 
     /// Approves or refuses a connection once its callee has been asked whether it serves the port.
-    private func answer(_ id: StackQuestionID, of stack: StackClient, after dial: RefusedDial) {
+    private func answer(_ id: StackConnectionID, of stack: StackClient, after dial: RefusedDial) {
         driver.dials.hold(dial) { [unowned self, weak stack] in
             guard let stack else { return }
             if listeners.contains(StackListener(dial.destination, .tcp)) {
@@ -122,17 +122,17 @@ final class TAPNetwork: StackClientDelegate {
             if driver.launch.incarnation > 1,
                 MonotonicTime.current() - driver.startedAt.monotonic < Self.reconnectionTimeout
             {
-                return driver.socketEvents.later(.milliseconds(20)) { [self] in
+                return driver.socketEvents.schedule(.milliseconds(20)) { [self] in
                     answer(id, of: stack, after: dial)
                 }
             }
-            driver.feed(.dialRefused(dial))
+            driver.submit(.dialRefused(dial))
             stack.answer(id, .refuse)
         }
     }
 
     func stack(
-        _ stack: StackClient, opened flow: CInt, for id: StackQuestionID, from source: Endpoint,
+        _ stack: StackClient, opened flow: CInt, for id: StackConnectionID, from source: Endpoint,
         to destination: Endpoint
     ) {
         if destination == driver.range.nameService { return driver.dns.server.serve(flow) }
@@ -148,7 +148,7 @@ final class TAPNetwork: StackClientDelegate {
         driver.router.acceptOutbound(flow, local: destination, remote: source, stack: connection)
     }
 
-    func stack(_ stack: StackClient, ended id: StackQuestionID, isClean: Bool) {
+    func stack(_ stack: StackClient, ended id: StackConnectionID, isClean: Bool) {
         driver.router.stackConnectionClosed(id, isClean: isClean)
     }
 
@@ -157,8 +157,8 @@ final class TAPNetwork: StackClientDelegate {
     func stack(
         _ stack: StackClient, received datagram: [UInt8], from source: Endpoint, to destination: Endpoint
     ) {
-        if destination == driver.range.nameService || stack.answersQuestions(at: destination) {
-            return driver.dns.server.received(
+        if destination == driver.range.nameService || stack.interceptsDNS(at: destination) {
+            return driver.dns.server.handleQuery(
                 datagram, .frames(source) { [weak stack] in stack?.send($0, from: destination, to: source) })
         }
         driver.datagrams.receive(datagram, from: source, to: destination)
@@ -190,12 +190,12 @@ final class TAPNetwork: StackClientDelegate {
             driver.counters.egressRefusals += UInt64(attempts)
         }
         if egress.tuple.destination.port == WorkloadResolver.port { refreshHostNameServers() }
-        driver.feed(egress.input)
+        driver.submit(egress.input)
     }
 
     func stack(_ stack: StackClient, counts counters: StackCounters) { stackCounters = counters }
 
-    func orphans(of stack: StackClient) -> [FourTuple] {
+    func orphanedConnections(of stack: StackClient) -> [FourTuple] {
         guard driver.launch.incarnation > 1 || hasLostStack else { return [] }
         return driver.program.connections().compactMap { connection in
             let destination = IPv4Address(number: connection.destination)
@@ -233,7 +233,7 @@ final class TAPNetwork: StackClientDelegate {
         let file: [UInt8] = FileBytes.read("/etc/resolv.conf", limit: Limits.smallFileBytesMaximum) ?? []
         // The C library uses the first three servers.
         let servers: [IPAddress] = WorkloadResolver.servers(in: file).prefix(3).filter { !$0.isLoopback }
-        stack?.answerQuestions(at: servers.map { Endpoint($0, WorkloadResolver.port) })
+        stack?.interceptDNS(at: servers.map { Endpoint($0, WorkloadResolver.port) })
     }
 }
 

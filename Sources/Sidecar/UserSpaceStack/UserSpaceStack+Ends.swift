@@ -12,11 +12,11 @@ extension UserSpaceStack {
     /// this round's requested events.
     ///
     /// - Returns: the maximum time until the next call, in milliseconds, or nil for no limit.
-    func reviewEnds(_ slirp: SlirpStack) -> Int32? {
+    func reviewClosingFlows(_ slirp: SlirpStack) -> Int32? {
         var pause: Int32?
         for flow in gate.flowsUnderReview {
             guard let descriptor = sockets[flow] else { continue }
-            var queues = SocketQueues(hasToWrite: slirp.poll.hasToWrite(descriptor))
+            var queues = SocketQueues(hasToWrite: slirp.poll.hasPendingWrite(descriptor))
             if gate.hasDeadline(flow) {
                 queues.unread = Socket.unreadByteCount(of: descriptor)
                 queues.unacknowledged = Socket.unacknowledgedByteCount(of: descriptor)
@@ -29,7 +29,7 @@ extension UserSpaceStack {
             {
                 pause = 0
             }
-            perform(slirp) { $0.review(flow, queues, at: .current(), effects: &$1) }
+            perform(slirp) { $0.advanceClosing(flow, queues, at: .current(), effects: &$1) }
         }
         releaseFinished(slirp)
         if isBacklogDue { reportBacklog(slirp) }
@@ -39,8 +39,8 @@ extension UserSpaceStack {
     /// Handles a socket's error or hang-up before libslirp sees it.
     func socketClosed(_ descriptor: Int32, hasError: Bool, _ slirp: SlirpStack) {
         guard let flow = flows[descriptor], flow.flowProtocol == .tcp else { return }
-        gate.socketClosed(
-            flow, hasError: hasError, hasToWrite: slirp.poll.hasToWrite(descriptor), at: .current())
+        gate.handleSocketHangUp(
+            flow, hasError: hasError, hasToWrite: slirp.poll.hasPendingWrite(descriptor), at: .current())
         // Hide the failure from libslirp, because a failed write would make it send a FIN to the other side or drop data that it
         // has read.
         if gate.hasSocketFailed(flow) || hasError && gate.isResetting(flow) {
@@ -74,8 +74,8 @@ extension UserSpaceStack {
 
     /// Releases libslirp's state for finished connections, whose data and FINs have all been forwarded.
     private func releaseFinished(_ slirp: SlirpStack) {
-        for flow in gate.takeFinished() {
-            if let frame = gate.release(flow) { give(frame, to: slirp, flow: nil) }
+        for flow in gate.takeFinishedConnections() {
+            if let frame = gate.releaseFrame(flow) { feedFrame(frame, to: slirp, flow: nil) }
         }
     }
 
@@ -88,7 +88,7 @@ extension UserSpaceStack {
         var backlog = DrainBacklog()
         for flow in gate.egressConnections {
             guard let descriptor = sockets[flow] else { continue }
-            let hasEnded: Bool = gate.hasPassedEnd(flow)
+            let hasEnded: Bool = gate.hasForwardedFIN(flow)
             let unsent: Int = Socket.unsentByteCount(of: descriptor, isFinished: hasEnded)
             if hasEnded, unsent == 0 {
                 perform(slirp) { $0.close(flow, as: .finished, effects: &$1) }
@@ -97,13 +97,13 @@ extension UserSpaceStack {
             }
         }
         // Count one byte for each socket with data buffered in libslirp, which doesn't report the amount.
-        backlog.bytes += sockets.values.count(where: slirp.poll.hasToWrite)
+        backlog.bytes += sockets.values.count(where: slirp.poll.hasPendingWrite)
         report(
             .backlog(
                 connections: UInt32(clamping: backlog.connections), bytes: UInt32(clamping: backlog.bytes)))
     }
 
-    func abandon(_ slirp: SlirpStack) {
+    func abandonEgressConnections(_ slirp: SlirpStack) {
         for flow in gate.egressConnections { perform(slirp) { $0.close(flow, as: .abandoned, effects: &$1) } }
     }
 }

@@ -87,15 +87,15 @@ package final class UserSpaceStack {
         guard let slirp else { return }
         wait(for: channel.descriptor, writing: false, isKnown: false)
         wait(for: tap.descriptor, writing: false, isKnown: false)
-        give(gate.announcement, to: slirp, flow: nil)
+        feedFrame(gate.gratuitousARP, to: slirp, flow: nil)
         report(.ready)
-        while !isEnded { round(slirp) }
+        while !isEnded { runRound(slirp) }
         channel.end()
     }
 
-    private func round(_ slirp: SlirpStack) {
+    private func runRound(_ slirp: SlirpStack) {
         var reviewPause: Int32?
-        let timeLimit: Int32 = timeout(slirp.prepareToWait { reviewPause = reviewEnds(slirp) })
+        let timeLimit: Int32 = timeout(slirp.prepareToWait { reviewPause = reviewClosingFlows(slirp) })
         let pause: Int32 = reviewPause.map { timeLimit < 0 ? $0 : min($0, timeLimit) } ?? timeLimit
         let count = mesh_epoll_ready(epoll, &ready, Int32(ready.count), pause)
         if count == 0, reviewPause == nil, isIdle, mayHoldMemory {
@@ -119,21 +119,21 @@ package final class UserSpaceStack {
         if tap.isBlocked { tap.flush() }
         if channel.isBlocked { channel.flush() }
         // Handle commands before libslirp reads its sockets, so that a reset command precedes the EOF of its connection.
-        if readsCommands { takeCommands(slirp) }
+        if readsCommands { processCommands(slirp) }
         for event in closed {
             socketClosed(event.descriptor, hasError: event.events & UInt32(MESH_READY_ERR) != 0, slirp)
         }
         closed.removeAll(keepingCapacity: true)
         // Call libslirp even if nothing is ready, because that advances its clock, which it uses for the frames that follow.
         slirp.serve(socketsToo: !tap.isBlocked)
-        inject(slirp)
-        if readsFrames || isSettling { takeFrames(slirp) }
+        feedQueuedFrames(slirp)
+        if readsFrames || isSettling { processFrames(slirp) }
         let now = MonotonicTime.current()
         if let deadline = gate.nextDeadline, deadline <= now {
             perform(slirp) { $0.tick(at: now, effects: &$1) }
         }
-        if wasBlocked.0 != tap.isBlocked || wasBlocked.1 != channel.isBlocked { rearm() }
-        switch churn.change(at: now) {
+        if wasBlocked.0 != tap.isBlocked || wasBlocked.1 != channel.isBlocked { updateEpollInterest() }
+        switch churn.churnTransition(at: now) {
         case true?: mesh_reuse_large_buffers()
         case false?:
             mesh_map_large_buffers()
@@ -142,7 +142,7 @@ package final class UserSpaceStack {
         }
     }
 
-    private var isIdle: Bool { gate.socketCount == 0 && !gate.hasOpenings }
+    private var isIdle: Bool { gate.socketCount == 0 && !gate.hasOpeningConnections }
 
     /// Returns the poll timeout in milliseconds. libslirp's one-second timeout is ignored while there are no connections, except
     /// for a single wakeup to release memory.
@@ -167,7 +167,7 @@ package final class UserSpaceStack {
     }
 
     /// Updates the epoll interest for the TAP and the sidecar's socket, so that no frame is read while output is queued.
-    private func rearm() {
+    private func updateEpollInterest() {
         wait(for: channel.descriptor, writing: channel.isBlocked, isKnown: true)
         wait(
             for: tap.descriptor, writing: tap.isBlocked, isKnown: true,
@@ -176,9 +176,9 @@ package final class UserSpaceStack {
 
     // MARK: Frames
 
-    private func takeFrames(_ slirp: SlirpStack) {
+    private func processFrames(_ slirp: SlirpStack) {
         tap.delayAcknowledgements()
-        defer { tap.endDelay() }
+        defer { tap.flushDelayedAcks() }
         for _ in 0..<UserSpaceStack.framesAtOnce {
             guard !channel.isBlocked, !tap.isBlocked else { return }
             guard let frame = tap.read() else {
@@ -186,12 +186,12 @@ package final class UserSpaceStack {
                 isSettling = false
                 return
             }
-            take(frame, slirp, hasHeard: false)
-            inject(slirp)
+            process(frame, slirp, hasHeard: false)
+            feedQueuedFrames(slirp)
         }
     }
 
-    private func take(_ frame: UnsafeRawBufferPointer, _ slirp: SlirpStack, hasHeard: Bool) {
+    private func process(_ frame: UnsafeRawBufferPointer, _ slirp: SlirpStack, hasHeard: Bool) {
         var effects = borrowEffects()
         gate.receive(frame.bytes, at: .current(), hasHeard: hasHeard, effects: &effects)
         for effect in effects { perform(effect, slirp, received: frame) }
@@ -216,7 +216,7 @@ package final class UserSpaceStack {
         var effects: [StackGate.Effect] = []
         decide(&gate, &effects)
         for effect in effects { perform(effect, slirp, received: nil) }
-        inject(slirp)
+        feedQueuedFrames(slirp)
     }
 
     private func perform(
@@ -224,43 +224,43 @@ package final class UserSpaceStack {
     ) {
         switch effect {
         case .input(let flow):
-            if let received { give(received, to: slirp, flow: flow) }
+            if let received { feedFrame(received, to: slirp, flow: flow) }
         case .open(let flow):
             guard let received else { return }
-            give(received, to: slirp, flow: flow)
+            feedFrame(received, to: slirp, flow: flow)
             if !current.hasOpened {
                 let now = MonotonicTime.current()
-                perform(slirp) { $0.failed(flow, at: now, effects: &$1) }
+                perform(slirp) { $0.handleOpenFailure(flow, at: now, effects: &$1) }
             }
-        case .inject(let frame, let flow): give(frame, to: slirp, flow: flow)
+        case .inject(let frame, let flow): feedFrame(frame, to: slirp, flow: flow)
         case .forward(let endpoint): slirp.forward(endpoint, to: "/" + UserSpaceStack.socketName)
         case .closeInOrder(let flow): if let socket = sockets[flow] { Socket.resetOnClose(socket, false) }
         case .transmit(let frame): frame.withUnsafeBytes { tap.write($0) }
         case .report(let report): self.report(report)
         case .hearSidecar:
-            takeCommands(slirp)
-            if let received { take(received, slirp, hasHeard: true) }
+            processCommands(slirp)
+            if let received { process(received, slirp, hasHeard: true) }
         }
     }
 
-    func give(_ frame: [UInt8], to slirp: SlirpStack, flow: StackFlow?) {
-        frame.withUnsafeBytes { give($0, to: slirp, flow: flow) }
+    func feedFrame(_ frame: [UInt8], to slirp: SlirpStack, flow: StackFlow?) {
+        frame.withUnsafeBytes { feedFrame($0, to: slirp, flow: flow) }
     }
 
-    private func give(_ frame: UnsafeRawBufferPointer, to slirp: SlirpStack, flow: StackFlow?) {
+    private func feedFrame(_ frame: UnsafeRawBufferPointer, to slirp: SlirpStack, flow: StackFlow?) {
         current = (flow, false)
         slirp.input(frame)
         current.flow = nil
     }
 
     /// Feeds libslirp the queued reset frames that were generated in response to its own output.
-    private func inject(_ slirp: SlirpStack) {
-        while let frame = injections.popLast() { give(frame, to: slirp, flow: nil) }
+    private func feedQueuedFrames(_ slirp: SlirpStack) {
+        while let frame = injections.popLast() { feedFrame(frame, to: slirp, flow: nil) }
     }
 
     // MARK: Communicating with the sidecar
 
-    private func takeCommands(_ slirp: SlirpStack) {
+    private func processCommands(_ slirp: SlirpStack) {
         for _ in 0..<UserSpaceStack.commandsAtOnce {
             switch channel.receive() {
             case .nothing: return
@@ -270,7 +270,7 @@ package final class UserSpaceStack {
             case .message(let bytes, let flow):
                 if flow >= 0 { close(flow) }
                 do throws(StackMessageError) {
-                    take(try StackCommand(bytes), slirp)
+                    process(try StackCommand(bytes), slirp)
                 } catch {
                     UserSpaceStack.log("the sidecar sent an unreadable message: \(error)")
                     isEnded = true
@@ -280,20 +280,20 @@ package final class UserSpaceStack {
         }
     }
 
-    private func take(_ command: StackCommand, _ slirp: SlirpStack) {
+    private func process(_ command: StackCommand, _ slirp: SlirpStack) {
         let now = MonotonicTime.current()
         switch command {
         case .answer(let id, let answer):
-            perform(slirp) { $0.answer(id, answer, at: now, effects: &$1) }
-        case .serve(let endpoint): gate.serve(endpoint)
-        case .withdraw(let endpoint): gate.withdraw(endpoint)
+            perform(slirp) { $0.handleSidecarAnswer(id, answer, at: now, effects: &$1) }
+        case .serve(let endpoint): gate.preauthorize(endpoint)
+        case .withdraw(let endpoint): gate.removePreauthorization(endpoint)
         case .datagram(let tuple, let data): perform(slirp) { $0.deliver(tuple, data, effects: &$1) }
-        case .unreachable(let tuple): perform(slirp) { $0.unreachable(tuple, effects: &$1) }
+        case .unreachable(let tuple): perform(slirp) { $0.sendPortUnreachable(tuple, effects: &$1) }
         case .reset(let tuple): perform(slirp) { $0.reset(tuple, effects: &$1) }
         case .resetAfterData(let tuple): gate.resetAfterData(tuple, at: now)
-        case .finish(let tuple): perform(slirp) { $0.finish(tuple, effects: &$1) }
+        case .finish(let tuple): perform(slirp) { $0.handlePeerFIN(tuple, effects: &$1) }
         case .exchangeEnds: gate.exchangesEnds = true
-        case .abandon: abandon(slirp)
+        case .abandon: abandonEgressConnections(slirp)
         case .revoke(let endpoint, let flowProtocol):
             perform(slirp) { $0.revoke(endpoint, flowProtocol, at: now, effects: &$1) }
         case .allow(let endpoint, let flowProtocol, let until):
@@ -301,7 +301,7 @@ package final class UserSpaceStack {
             else { return UserSpaceStack.log("cannot allow egress to \(endpoint)") }
         case .revokeRange(let range): perform(slirp) { $0.revoke(range, at: now, effects: &$1) }
         case .settle: isSettling = true
-        case .disown(let tuple): perform(slirp) { $0.disown(tuple, effects: &$1) }
+        case .disown(let tuple): perform(slirp) { $0.resetOrphanedConnection(tuple, effects: &$1) }
         case .allowRange(let range, let until):
             let address = range.addresses.singleAddress?.v4.map(IPv4Address.init(number:))
             guard address.map({ mayAllow($0, until) }) ?? true, gate.allow(range, until: until, at: now)
@@ -329,10 +329,10 @@ package final class UserSpaceStack {
         // Drop the report if the queue is full, which means that the sidecar hasn't read for a long time. The effect is like
         // packet loss.
         _ = channel.send(StackChannel.Packet(bytes: report.encoded(), flow: flow))
-        if channel.isBlocked { rearm() }
+        if channel.isBlocked { updateEpollInterest() }
     }
 
-    private func accept(_ id: StackQuestionID, _ flow: StackFlow) {
+    private func accept(_ id: StackConnectionID, _ flow: StackFlow) {
         let accepted = mesh_accept_own(listener)
         guard accepted >= 0 else {
             return UserSpaceStack.log("can't accept the connection to \(flow.destination): error \(errno)")
@@ -352,7 +352,8 @@ package final class UserSpaceStack {
 
 extension UserSpaceStack: SlirpDelegate {
     func slirpWrote(_ frame: UnsafeRawBufferPointer) {
-        let verdict: StackGate.FrameVerdict = gate.passes(frame.bytes, at: .current()) { flow, count in
+        let verdict: StackGate.FrameVerdict = gate.filterSlirpFrame(frame.bytes, at: .current()) {
+            flow, count in
             isAtEnd(flow, after: count)
         }
         switch verdict {
@@ -372,21 +373,21 @@ extension UserSpaceStack: SlirpDelegate {
         current.hasOpened = true
         mayHoldMemory = true
         var effects: [StackGate.Effect] = []
-        let question = gate.registered(current.flow, at: .current(), effects: &effects)
+        let question = gate.handleSocketOpened(current.flow, at: .current(), effects: &effects)
         for case .report(let report) in effects { self.report(report) }
         guard let question, let flow = current.flow else { return }
         accept(question, flow)
     }
 
     func slirpWillClose(_ descriptor: Int32) {
-        churn.closed()
+        churn.recordClose()
         let flow = flows.removeValue(forKey: descriptor)
         if let flow, sockets[flow] == descriptor { sockets[flow] = nil }
         if let flow, isOutsideConnection(flow), gate.outcome(of: flow) != .finished {
             Socket.resetOnClose(descriptor)
         }
         var effects: [StackGate.Effect] = []
-        gate.unregistered(flow, at: .current(), effects: &effects)
+        gate.handleSocketClosed(flow, at: .current(), effects: &effects)
         for case .report(let report) in effects { self.report(report) }
     }
 

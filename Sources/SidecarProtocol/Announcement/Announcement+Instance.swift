@@ -4,7 +4,7 @@ extension Announcement {
     /// The key of the announcement extension that holds the instance's tag.
     private static let instanceKey = "instance"
 
-    package mutating func mark(tag: InstanceTag?) {
+    package mutating func set(tag: InstanceTag?) {
         extensions[Announcement.instanceKey] = tag.map { InstanceAddressInfo($0).encoded }
     }
 

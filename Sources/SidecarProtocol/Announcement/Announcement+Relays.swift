@@ -8,7 +8,7 @@ extension Announcement {
     /// The key of the extension that marks relay endpoints. Its value is one byte, in which bit N is set if endpoint N is a relay.
     private static let relaysKey = "relays"
 
-    package mutating func mark(relays: Set<Endpoint>) {
+    package mutating func set(relays: Set<Endpoint>) {
         let bits = endpoints.indices.filter { relays.contains(endpoints[$0]) }
         extensions[Announcement.relaysKey] =
             bits.isEmpty ? nil : [bits.reduce(0) { $0 | 1 << UInt8(truncatingIfNeeded: $1) }]

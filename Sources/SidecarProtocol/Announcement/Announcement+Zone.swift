@@ -4,7 +4,7 @@ extension Announcement {
     /// The key of the announcement extension that holds the zone's name.
     private static let zoneKey = "zone"
 
-    package mutating func mark(zone: Zone?) {
+    package mutating func set(zone: Zone?) {
         extensions[Announcement.zoneKey] = zone.map { Array($0.name.utf8) }
     }
 

@@ -94,7 +94,7 @@ package struct Announcement: Hashable, Sendable {
     /// Returns how long the announcement remains valid: the rest of its time to live, capped at its certificate's expiry.
     ///
     /// - Parameter age: how long others have already held the announcement.
-    package func life(
+    package func remainingLifetime(
         under certificate: Certificate, at now: WallTime, age: MonotonicTime.Duration = .seconds(0),
         skew: MonotonicTime.Duration = Limits.peerClockSkew
     ) -> MonotonicTime.Duration {

@@ -45,7 +45,7 @@ package struct AnnouncementStore: Sendable {
     }
 
     /// The per-instance state that outlives its announcements: the highest incarnation seen, and any tombstone.
-    package struct Memory: Hashable, Sendable {
+    package struct InstanceRecord: Hashable, Sendable {
         package var incarnation: UInt64
         /// The time by which all of the instance's announcements will have expired on every host.
         package var until: MonotonicTime
@@ -53,7 +53,7 @@ package struct AnnouncementStore: Sendable {
         /// The topics on which the instance is announced now.
         fileprivate(set) var topics: Set<TopicID> = []
 
-        fileprivate func isOver(at now: MonotonicTime) -> Bool { topics.isEmpty && until <= now }
+        fileprivate func isExpired(at now: MonotonicTime) -> Bool { topics.isEmpty && until <= now }
     }
 
     package struct StoredTombstone: Hashable, Sendable {
@@ -65,7 +65,7 @@ package struct AnnouncementStore: Sendable {
         package let topics: [TopicID]
     }
 
-    private struct Waiting: Sendable {
+    private struct PendingAnnouncement: Sendable {
         let certificateHash: [UInt8]
         let bytes: [UInt8]
         let age: MonotonicTime.Duration
@@ -90,15 +90,15 @@ package struct AnnouncementStore: Sendable {
     private let capacity: NodeCapacity
     private var chains: [[UInt8]: Chain] = [:]
     private var entries: [TopicID: [InstanceID: Entry]] = [:]
-    private var waiting: [Waiting] = []
-    package private(set) var memories: [InstanceID: Memory]
+    private var waiting: [PendingAnnouncement] = []
+    package private(set) var memories: [InstanceID: InstanceRecord]
     package private(set) var announcementCount = 0
     /// A lower bound on the time at which the next announcement expires.
     package private(set) var nextExpiry: MonotonicTime?
 
     package init(
         bundle: TrustBundle, discoveryKey: DiscoveryKey, capacity: NodeCapacity = NodeCapacity(),
-        memories: [InstanceID: Memory] = [:]
+        memories: [InstanceID: InstanceRecord] = [:]
     ) {
         self.capacity = capacity
         self.bundle = bundle
@@ -114,7 +114,7 @@ package struct AnnouncementStore: Sendable {
     /// Switches to a newer trust bundle of the same domain, and drops the certificates and announcements that it no longer trusts.
     ///
     /// - Returns: false, without changing anything, if the bundle or discovery key belongs to another domain.
-    package mutating func follow(
+    package mutating func updateTrustBundle(
         _ bundle: TrustBundle, _ discoveryKey: DiscoveryKey, at now: Now
     ) -> Bool {
         guard bundle.id == self.bundle.id, discoveryKey == self.discoveryKey else { return false }
@@ -139,7 +139,9 @@ package struct AnnouncementStore: Sendable {
 
     package var allEntries: [Entry] { entries.values.flatMap(\.values) }
 
-    package func burial(of instance: InstanceID) -> StoredTombstone? { memories[instance]?.tombstone }
+    package func storedTombstone(of instance: InstanceID) -> StoredTombstone? {
+        memories[instance]?.tombstone
+    }
 
     package func entry(_ instance: InstanceID, on topic: TopicID) -> Entry? { entries[topic]?[instance] }
 
@@ -154,10 +156,10 @@ package struct AnnouncementStore: Sendable {
         entries(of: instance).compactMap { chains[$0.announcement.certificateHash]?.leaf.issuerKeyID }
     }
 
-    package var burials: [StoredTombstone] { memories.values.compactMap(\.tombstone) }
+    package var storedTombstones: [StoredTombstone] { memories.values.compactMap(\.tombstone) }
 
     package func burials(on topic: TopicID) -> [StoredTombstone] {
-        burials.filter { $0.topics.contains(topic) }
+        storedTombstones.filter { $0.topics.contains(topic) }
     }
 
     /// Returns the gossip update ID of a signed message: the first 8 bytes of its SHA-256 hash.
@@ -209,7 +211,7 @@ extension StoreRefusal {
 
 extension AnnouncementStore {
     /// Verifies a certificate chain and caches it, so that announcements that refer to it can be verified.
-    package mutating func admit(
+    package mutating func addChain(
         leaf: [UInt8], issuer: [UInt8], at now: Now
     ) throws(StoreRefusal) -> Chain {
         let leafHash = SHA256.hash(leaf)
@@ -237,7 +239,7 @@ extension AnnouncementStore {
     }
 
     /// Removes and returns the announcements that were waiting for this certificate. The caller passes them to `accept` again.
-    package mutating func takeWaiting(
+    package mutating func takePendingAnnouncements(
         for certificateHash: [UInt8], at now: MonotonicTime
     ) -> [(bytes: [UInt8], age: MonotonicTime.Duration)] {
         let ready = waiting.filter { $0.certificateHash == certificateHash }
@@ -282,7 +284,7 @@ extension AnnouncementStore {
                 certificate: chain.leaf, discoveryKey: discoveryKey, at: now.wall)
         } catch { throw .announcement(error) }
         if let memory = memories[announcement.instance] {
-            if let burial = memory.tombstone, burial.tombstone.buries(announcement) {
+            if let burial = memory.tombstone, burial.tombstone.cancels(announcement) {
                 throw .buried(incarnation: announcement.incarnation)
             }
             guard announcement.incarnation >= memory.incarnation else {
@@ -300,7 +302,7 @@ extension AnnouncementStore {
     ) -> Verdict {
         do {
             guard let (announcement, chain) = try check(bytes, at: now) else {
-                return wait(bytes, age: age, at: now)
+                return queueForCertificate(bytes, age: age, at: now)
             }
             guard age < announcement.timeToLive else { return .stale }
             let known = entries[announcement.topic]?[announcement.instance]
@@ -308,8 +310,9 @@ extension AnnouncementStore {
             guard known != nil || announcementCount < capacity.announcements else {
                 return .refused(.full("announcements", limit: capacity.announcements))
             }
-            let expires = now.monotonic + announcement.life(under: chain.leaf, at: now.wall, age: age)
-            try remember(
+            let expires =
+                now.monotonic + announcement.remainingLifetime(under: chain.leaf, at: now.wall, age: age)
+            try recordIncarnation(
                 announcement.instance, incarnation: announcement.incarnation, until: expires,
                 at: now.monotonic)
             memories[announcement.instance]?.topics.insert(announcement.topic)
@@ -326,29 +329,31 @@ extension AnnouncementStore {
         }
     }
 
-    private mutating func wait(_ bytes: [UInt8], age: MonotonicTime.Duration, at now: Now) -> Verdict {
+    private mutating func queueForCertificate(_ bytes: [UInt8], age: MonotonicTime.Duration, at now: Now)
+        -> Verdict
+    {
         guard let announcement = try? Announcement(canonical: bytes) else { return .stale }
         guard waiting.count < capacity.waiting else {
             return .refused(
                 .full("announcements without certificate", limit: capacity.waiting))
         }
         waiting.append(
-            Waiting(
+            PendingAnnouncement(
                 certificateHash: announcement.certificateHash, bytes: bytes, age: age,
                 arrived: now.monotonic))
         return .waits(certificateHash: announcement.certificateHash)
     }
 
     /// Records that the instance has reached this incarnation, and retains that fact at least until `until`.
-    private mutating func remember(
+    private mutating func recordIncarnation(
         _ instance: InstanceID, incarnation: UInt64, until: MonotonicTime, at now: MonotonicTime
     ) throws(StoreRefusal) {
         guard var memory = memories[instance] else {
-            if memories.count >= capacity.instances { forgetOldest(at: now) }
+            if memories.count >= capacity.instances { evictOldestInstances(at: now) }
             guard memories.count < capacity.instances else {
                 throw .full("instances", limit: capacity.instances)
             }
-            memories[instance] = Memory(incarnation: incarnation, until: until)
+            memories[instance] = InstanceRecord(incarnation: incarnation, until: until)
             return
         }
         memory.incarnation = max(memory.incarnation, incarnation)
@@ -359,8 +364,8 @@ extension AnnouncementStore {
     /// Frees space by dropping expired instance records and, if that isn't enough, up to a quarter of the capacity from the
     /// oldest instances that are no longer announced. At worst, a peer that missed such an instance's exit dials it in vain until
     /// the time to live expires.
-    private mutating func forgetOldest(at now: MonotonicTime) {
-        memories = memories.filter { !$0.value.isOver(at: now) }
+    private mutating func evictOldestInstances(at now: MonotonicTime) {
+        memories = memories.filter { !$0.value.isExpired(at: now) }
         let quarter = max(1, capacity.instances / 4)
         guard memories.count > capacity.instances - quarter else { return }
         let past = memories.filter { $0.value.topics.isEmpty }.sorted { $0.value.until < $1.value.until }
@@ -375,7 +380,7 @@ extension AnnouncementStore {
     /// stored, or if the instance can't have any announcements.
     ///
     /// - Parameter chain: the verified chain of the leaf that signed the tombstone.
-    package mutating func bury(
+    package mutating func applyTombstone(
         _ bytes: [UInt8], chain: Chain, at now: MonotonicTime
     ) throws(StoreRefusal) -> StoredTombstone? {
         let tombstone: Tombstone
@@ -390,7 +395,7 @@ extension AnnouncementStore {
             return nil
         }
         // Retain the tombstone for a full announcement lifetime, because the last node to receive an announcement holds it that long.
-        try remember(
+        try recordIncarnation(
             tombstone.instance, incarnation: tombstone.incarnation, until: now + Limits.announcementLife,
             at: now)
         let burial = StoredTombstone(
@@ -399,7 +404,8 @@ extension AnnouncementStore {
             issuer: chain.issuer.encoded, topics: chain.topics)
         memories[tombstone.instance]?.tombstone = burial
         for topic in memories[tombstone.instance]?.topics ?? [] {
-            guard let entry = entries[topic]?[tombstone.instance], tombstone.buries(entry.announcement) else {
+            guard let entry = entries[topic]?[tombstone.instance], tombstone.cancels(entry.announcement)
+            else {
                 continue
             }
             remove(entry.announcement)
@@ -408,32 +414,32 @@ extension AnnouncementStore {
     }
 
     /// Restores the instance records that an earlier node process saved to disk. Tombstones that can no longer be verified are skipped.
-    package mutating func restore(_ saved: [SavedMemory], at now: Now) {
+    package mutating func restore(_ saved: [SavedInstanceRecord], at now: Now) {
         for item in saved where item.until > now.wall {
             let left = min(now.wall.duration(until: item.until), Limits.announcementLife)
             guard
-                (try? remember(
+                (try? recordIncarnation(
                     item.instance, incarnation: item.incarnation, until: now.monotonic + left,
                     at: now.monotonic)) != nil
             else { return }
             // Skip tombstones of instances that couldn't announce on any topic, which earlier nodes also saved.
             guard let end = item.tombstone, (try? Certificate(canonical: end.leaf))?.topics.isEmpty == false,
-                let chain = try? admit(leaf: end.leaf, issuer: end.issuer, at: now)
+                let chain = try? addChain(leaf: end.leaf, issuer: end.issuer, at: now)
             else { continue }
-            _ = try? bury(end.bytes, chain: chain, at: now.monotonic)
+            _ = try? applyTombstone(end.bytes, chain: chain, at: now.monotonic)
         }
     }
 
     /// Removes expired announcements, including those that are still waiting for their certificate.
-    package mutating func expire(at now: MonotonicTime) {
+    package mutating func removeExpiredAnnouncements(at now: MonotonicTime) {
         waiting.removeAll { $0.until <= now }
         if let nextExpiry, nextExpiry <= now { removeEntries { $0.expires <= now } }
     }
 
     /// Removes expired certificates, and the records of instances whose announcements no host can still hold. This scans
     /// everything, so it should be called only occasionally.
-    package mutating func forget(at now: Now) {
-        memories = memories.filter { !$0.value.isOver(at: now.monotonic) }
+    package mutating func removeExpiredRecords(at now: Now) {
+        memories = memories.filter { !$0.value.isExpired(at: now.monotonic) }
         chains = chains.filter { $0.value.isValid(at: now.wall) }
     }
 

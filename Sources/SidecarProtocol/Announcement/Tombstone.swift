@@ -47,7 +47,7 @@ package struct Tombstone: Hashable, Sendable {
         }
     }
 
-    package func buries(_ announcement: Announcement) -> Bool {
+    package func cancels(_ announcement: Announcement) -> Bool {
         announcement.instance == instance && announcement.incarnation == incarnation
             && announcement.sequence <= sequence
     }

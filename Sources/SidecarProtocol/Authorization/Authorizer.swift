@@ -35,11 +35,11 @@ package struct Authorizer {
     /// The discovered ports on which the program listens. Used if the configuration doesn't list its ports.
     package private(set) var found: [ServicePort] = []
     /// This sidecar's identity, certificate expiry and required policy. Nil until its first certificate arrives.
-    package private(set) var standing: Standing?
+    package private(set) var standing: OwnCertificateState?
     /// The signed policy being enforced, or nil until the first one arrives.
     package private(set) var policy: PolicyInForce?
 
-    package struct Standing: Hashable {
+    package struct OwnCertificateState: Hashable {
         package var notAfter: WallTime
         /// The newest policy that our certificate refers to. No older policy is used for decisions.
         package var head: PolicyHead
@@ -94,48 +94,48 @@ package struct Authorizer {
     package mutating func adopt(_ configuration: WorkloadConfiguration) {
         self.configuration = configuration
         rules = ConfiguredRules(configuration)
-        gate.raise()
+        gate.advanceEpoch()
     }
 
     package mutating func adopt(found: [ServicePort]) {
         self.found = found
-        gate.raise()
+        gate.advanceEpoch()
     }
 
-    package var serves: [ServicePort] { rules.serves ?? found }
+    package var servedPorts: [ServicePort] { rules.serves ?? found }
 
-    package mutating func adopt(_ standing: Standing) {
+    package mutating func adopt(_ standing: OwnCertificateState) {
         guard standing != self.standing else { return }
         self.standing = standing
-        gate.raise()
+        gate.advanceEpoch()
     }
 
     package mutating func adopt(_ policy: PolicyInForce) {
         self.policy = policy
-        gate.raise()
+        gate.advanceEpoch()
     }
 
     /// Extends the policy's freshness after a beacon arrives. The decision epoch isn't incremented, because an extension
     /// invalidates no existing permit.
-    package mutating func prolong(until end: MonotonicTime?) { policy?.freshUntil = end }
+    package mutating func extendPolicyFreshness(until end: MonotonicTime?) { policy?.freshUntil = end }
 
     /// Increments the decision epoch after another input of authorization has changed, such as a peer's verdict or a
     /// certificate's expiry.
-    package func raise() { gate.raise() }
+    package func invalidatePermits() { gate.advanceEpoch() }
 
     /// The policy heads (versions) that this sidecar reports, one of which a peer must match. There is more than one if several
     /// policies of the same epoch are in force.
-    package var heads: [PolicyHead] {
+    package var policyHeads: [PolicyHead] {
         if let policy { return policy.policies.map(\.head) }
         return standing.map { [.initial(of: $0.domain)] } ?? []
     }
 
     /// Whether our certificate requires a policy that hasn't arrived yet.
-    package var isBehind: Bool {
+    package var lacksRequiredPolicy: Bool {
         guard let standing else { return false }
         guard policy != nil else { return standing.head.epoch > 0 }
-        guard let held = heads.first else { return false }
-        if standing.head.epoch == held.epoch { return held.epoch > 0 && !heads.contains(standing.head) }
+        guard let held = policyHeads.first else { return false }
+        if standing.head.epoch == held.epoch { return held.epoch > 0 && !policyHeads.contains(standing.head) }
         return standing.head.epoch > held.epoch
     }
 }
@@ -159,9 +159,9 @@ private struct ConfiguredRules {
 extension Authorizer {
     /// Decides, at the caller, whether this workload may open a flow to `port` of `peer`.
     package func mayCall(_ peer: Peer, port: ServicePort, isInspected: Bool? = nil, at now: Now) -> Decision {
-        let named = mayName(peer.workload, port: port.port)
+        let named = configurationDecision(peer.workload, port: port.port)
         guard named.isAllowed, let standing else { return named.isAllowed ? .withoutCertificate : named }
-        if let refusal = refusal(of: peer, at: now) { return refusal }
+        if let refusal = sessionDenial(of: peer, at: now) { return refusal }
         return decide(
             .flow(from: standing.subject, to: peer.subject, port, isInspected: isInspected), onTopOf: named,
             at: now)
@@ -171,7 +171,7 @@ extension Authorizer {
     package func mayAccept(_ peer: Peer, port: ServicePort, at now: Now) -> Decision {
         let served = mayServe(peer, port: port, at: now)
         guard served.isAllowed else { return served }
-        return refusal(of: peer, at: now) ?? served
+        return sessionDenial(of: peer, at: now) ?? served
     }
 
     /// Decides whether to serve `port` to `peer` from the configuration and policy alone, for the verdicts sent to callers.
@@ -185,7 +185,7 @@ extension Authorizer {
     }
 
     /// Decides whether `calls` lists the target workload and port, without considering the policy.
-    package func mayName(_ target: WorkloadName, port: UInt16) -> Decision {
+    package func configurationDecision(_ target: WorkloadName, port: UInt16) -> Decision {
         for (call, name) in rules.calls
         where call.target == target && (call.port == nil || call.port == port) {
             return .allow(name)
@@ -196,7 +196,8 @@ extension Authorizer {
     /// Decides from `serves` and `accepts` alone whether `caller` may use `port`. An unnamed workload serves no callers.
     package func mayServe(_ caller: WorkloadName, port: ServicePort) -> Decision {
         guard configuration.isNamed else { return .deny("workload has no name") }
-        guard serves.contains(port) || caller == .gateway && configuration.gatewayPorts.contains(port) else {
+        guard servedPorts.contains(port) || caller == .gateway && configuration.gatewayPorts.contains(port)
+        else {
             return .deny("not in serves")
         }
         for (accept, name) in rules.accepts
@@ -208,9 +209,9 @@ extension Authorizer {
 
     /// Applies the policy, which can only restrict what a configuration allows.
     func decide(
-        _ question: @autoclosure () -> PolicyQuestion, onTopOf named: Decision, at now: Now
+        _ question: @autoclosure () -> PolicyQuery, onTopOf named: Decision, at now: Now
     ) -> Decision {
-        if isBehind { return .deny("policy \(standing?.head.epoch ?? 0) hasn't come yet") }
+        if lacksRequiredPolicy { return .deny("policy \(standing?.head.epoch ?? 0) hasn't come yet") }
         guard let policy else { return named }
         let (verdict, audited) = policy.verdict(question(), at: now)
         guard verdict.isAllowed else { return .deny(verdict.rule ?? "policy", verdict.reason) }
@@ -224,16 +225,16 @@ extension Authorizer {
 
     /// Returns the policy's denial of state replication with `peer`, or nil if it is allowed. Policy rules apply only to flows,
     /// but revocations, locks and missing beacons also stop replication.
-    package func refusalOfState(from peer: Peer, at now: Now) -> Decision? {
+    package func replicationDenial(from peer: Peer, at now: Now) -> Decision? {
         guard let standing else { return .withoutCertificate }
-        if isBehind { return .deny("policy \(standing.head.epoch) hasn't come yet") }
+        if lacksRequiredPolicy { return .deny("policy \(standing.head.epoch) hasn't come yet") }
         guard let verdict = policy?.refusal(of: [standing.subject, peer.subject], at: now) else { return nil }
         return .deny(verdict.rule ?? "policy", verdict.reason)
     }
 
     /// Returns a denial if either certificate has expired, the policy heads haven't matched, or the lease has expired. Otherwise
     /// returns nil.
-    package func refusal(of peer: Peer, at now: Now) -> Decision? {
+    package func sessionDenial(of peer: Peer, at now: Now) -> Decision? {
         guard let standing else { return .withoutCertificate }
         guard now.wall < standing.notAfter else { return .deny("own certificate has ended", .expiry) }
         guard now.wall < peer.notAfter else { return .deny("peer's certificate has ended", .expiry) }
@@ -246,7 +247,7 @@ extension Authorizer {
     /// Whether the policy revokes this certificate, so that nobody may have a session with it.
     package func isRevoked(_ subject: PolicySubject) -> Bool { policy?.isRevoked(subject) ?? false }
 
-    package var isOwnRevoked: Bool { standing.map { isRevoked($0.subject) } ?? false }
+    package var isOwnCertificateRevoked: Bool { standing.map { isRevoked($0.subject) } ?? false }
 }
 
 extension Decision {

@@ -10,7 +10,7 @@ package enum DecisionPreview {
     private static let nowhere = TrustDomainID([UInt8](repeating: 0, count: 32))!
 
     /// The inputs of a sidecar's decisions, as it reports them.
-    package struct End {
+    package struct SidecarInputs {
         @Boxed package var configuration: WorkloadConfiguration
         /// The sidecar's certificate expiry and policy head, or nil if it has no certificate yet.
         package var standing: (notAfter: WallTime, head: PolicyHead)?
@@ -29,7 +29,7 @@ package enum DecisionPreview {
             self.policy = policy
         }
 
-        fileprivate var party: PolicySubject { subject ?? PolicySubject(configuration.workload) }
+        fileprivate var effectiveSubject: PolicySubject { subject ?? PolicySubject(configuration.workload) }
 
         fileprivate func authorizer(at now: Now) -> Authorizer {
             var authorizer = Authorizer(configuration: configuration, gate: DecisionGate())
@@ -37,8 +37,8 @@ package enum DecisionPreview {
                 // Without the policy itself, only the configurations are evaluated, because a policy head contains no rules.
                 let head = policy?.head ?? .initial(of: DecisionPreview.nowhere)
                 authorizer.adopt(
-                    Authorizer.Standing(
-                        notAfter: standing.notAfter, head: head, subject: party,
+                    Authorizer.OwnCertificateState(
+                        notAfter: standing.notAfter, head: head, subject: effectiveSubject,
                         domain: DecisionPreview.nowhere))
             }
             if let policy {
@@ -51,9 +51,9 @@ package enum DecisionPreview {
         }
 
         /// Returns this end as the peer of `other`, as if it had just reported its policy head.
-        fileprivate func peer(of other: End, at now: Now) -> Authorizer.Peer {
+        fileprivate func peer(of other: SidecarInputs, at now: Now) -> Authorizer.Peer {
             Authorizer.Peer(
-                subject: party,
+                subject: effectiveSubject,
                 notAfter: (standing?.notAfter ?? now.wall) + Limits.peerClockSkew, head: standing?.head,
                 statedAt: now.monotonic, hasAgreed: standing?.head == other.standing?.head,
                 leaseEnd: now.monotonic + .seconds(1))
@@ -61,26 +61,31 @@ package enum DecisionPreview {
     }
 
     /// Returns the decision of the caller's sidecar. If the callee is unknown, only the caller's `calls` is checked.
-    package static func caller(
-        _ own: End, calls target: WorkloadName, knownAs callee: End?, port: ServicePort, at now: Now
+    package static func callerDecision(
+        _ own: SidecarInputs, calls target: WorkloadName, knownAs callee: SidecarInputs?, port: ServicePort,
+        at now: Now
     ) -> Decision {
-        guard let callee else { return own.authorizer(at: now).mayName(target, port: port.port) }
+        guard let callee else {
+            return own.authorizer(at: now).configurationDecision(target, port: port.port)
+        }
         return own.authorizer(at: now).mayCall(
             callee.peer(of: own, at: now), port: port, isInspected: callee.configuration.isHTTP(port), at: now
         )
     }
 
     /// Returns the decision of the callee's sidecar. If the caller is unknown, only the callee's `serves` and `accepts` are checked.
-    package static func callee(
-        _ own: End, isCalledBy source: WorkloadName, knownAs caller: End?, port: ServicePort, at now: Now
+    package static func calleeDecision(
+        _ own: SidecarInputs, isCalledBy source: WorkloadName, knownAs caller: SidecarInputs?,
+        port: ServicePort, at now: Now
     ) -> Decision {
         guard let caller else { return own.authorizer(at: now).mayServe(source, port: port) }
         return own.authorizer(at: now).mayAccept(caller.peer(of: own, at: now), port: port, at: now)
     }
 
     /// The requests that a caller may send to an HTTP port.
-    package static func requests(
-        _ own: End, from caller: PolicySubject, isMarkedOutside: Bool = false, port: ServicePort, at now: Now
+    package static func allowedRequests(
+        _ own: SidecarInputs, from caller: PolicySubject, isMarkedOutside: Bool = false, port: ServicePort,
+        at now: Now
     )
         -> RequestGrant
     {
@@ -88,28 +93,31 @@ package enum DecisionPreview {
     }
 
     /// Decides whether outside clients may connect through the `publish` entry at `index`.
-    package static func entry(_ own: End, by index: Int, at now: Now) -> Decision {
-        own.authorizer(at: now).mayEnter(own.configuration.publish[index], index, at: now)
+    package static func outsideClientDecision(_ own: SidecarInputs, by index: Int, at now: Now) -> Decision {
+        own.authorizer(at: now).mayAdmitOutsideClients(own.configuration.publish[index], index, at: now)
     }
 
     /// Returns one end's decision on a pub/sub channel. If the other end is unknown, only `publishes` or `subscribes` is checked.
-    package static func channel(
-        _ name: String, _ own: End, isPublisher: Bool, with other: WorkloadName, knownAs end: End?,
+    package static func channelDecision(
+        _ name: String, _ own: SidecarInputs, isPublisher: Bool, with other: WorkloadName,
+        knownAs end: SidecarInputs?,
         at now: Now
     ) -> Decision {
         let authorizer = own.authorizer(at: now)
         let channel = Array(name.utf8)
-        guard let end else { return authorizer.mayName(channel, isPublisher: isPublisher, with: other) }
+        guard let end else {
+            return authorizer.configurationDecision(channel, isPublisher: isPublisher, with: other)
+        }
         let peer = end.peer(of: own, at: now)
         return isPublisher
             ? authorizer.mayPublish(channel, to: peer, at: now)
-            : authorizer.mayHear(channel, from: peer, at: now)
+            : authorizer.mayReceive(channel, from: peer, at: now)
     }
 
     /// Decides whether a workload may connect to `host`, a name or an address outside the mesh.
     ///
     /// - Parameter scope: the address's scope relative to the workload's host.
-    package static func egress(
+    package static func egressDecision(
         _ configuration: WorkloadConfiguration, host: String, port: UInt16, at scope: AddressScope
     ) -> Decision {
         if NetworkLiteral.isIPv6(host) {

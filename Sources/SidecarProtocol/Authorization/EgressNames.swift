@@ -57,20 +57,20 @@ package struct EgressNames: Sendable {
     package var hosts: [String] { names.keys.sorted() }
 
     /// Queues a query for `host`. Returns true if the caller must start a lookup, or false if one is already in progress.
-    package mutating func ask(_ host: String, _ question: Question) -> Bool {
+    package mutating func enqueueQuery(_ host: String, _ question: Question) -> Bool {
         names[host, default: Name()].waiting.append(question)
-        return begin(host)
+        return beginLookup(host)
     }
 
     /// Marks `host` as being looked up. Returns true if the caller must start the lookup, or false if one is already in progress.
-    package mutating func begin(_ host: String) -> Bool {
+    package mutating func beginLookup(_ host: String) -> Bool {
         defer { names[host, default: Name()].isBeingLookedUp = true }
         return names[host]?.isBeingLookedUp != true
     }
 
     /// Records the result of a lookup, and returns the waiting queries and the name's addresses. If the resolver failed, the
     /// addresses are those of its last answer.
-    package mutating func ended(_ host: String, _ result: NameLookup) -> (
+    package mutating func finishLookup(_ host: String, _ result: NameLookup) -> (
         waiting: [Question], addresses: [IPAddress]
     ) {
         var name = names[host] ?? Name()
@@ -87,7 +87,7 @@ package struct EgressNames: Sendable {
     }
 
     /// Stores the addresses that are refused for `host`, and returns those that weren't refused after the previous lookup.
-    package mutating func refused(_ host: String, _ addresses: [IPAddress]) -> [IPAddress] {
+    package mutating func updateRefusedAddresses(_ host: String, _ addresses: [IPAddress]) -> [IPAddress] {
         let before = names[host]?.refused ?? []
         names[host]?.refused = addresses
         return addresses.filter { !before.contains($0) }

@@ -43,7 +43,7 @@ extension EgressPolicy {
         let all: Set<AddressScope> = [.host, .link, .elsewhere]
         // Allow the reverse lookup in all scopes, because `public` already lets every name reach the DNS servers, and `lan`
         // already allows private networks.
-        if isPublic, !address.pointsInward || grants.keys.contains(where: { $0.addresses == .lan }) {
+        if isPublic, !address.isInternal || grants.keys.contains(where: { $0.addresses == .lan }) {
             return all
         }
         return all.filter { (scope: AddressScope) -> Bool in

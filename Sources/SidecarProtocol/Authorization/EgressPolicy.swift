@@ -56,13 +56,13 @@ package struct EgressPolicy: Sendable {
 
     /// Returns whether a name's other records (SRV, MX, TXT, …) may be queried. The name must be resolvable, or match a listed
     /// name apart from service labels, as `_mongodb._tcp.example.com` and `example.com` match each other.
-    package func hasRecords(_ name: String) -> Bool {
-        let owner = EgressPolicy.owner(of: name)
-        return mayResolve(name) || ports.keys.contains { EgressPolicy.owner(of: $0) == owner }
+    package func mayQueryRecords(_ name: String) -> Bool {
+        let owner = EgressPolicy.baseName(of: name)
+        return mayResolve(name) || ports.keys.contains { EgressPolicy.baseName(of: $0) == owner }
     }
 
     /// Returns the name without its leading underscore labels (RFC 8552), which identify a service.
-    private static func owner(of name: String) -> Substring {
+    private static func baseName(of name: String) -> Substring {
         var rest = name[...]
         while rest.utf8.first == UInt8(ascii: "_"), let dot = rest.firstIndex(of: ".") {
             rest = rest[rest.index(after: dot)...]
@@ -83,16 +83,16 @@ package struct EgressPolicy: Sendable {
 
     /// Applies a resolver's answer, and returns the reachable addresses and the ranges that were granted for them. An unlisted
     /// name adds no grants; its addresses are allowed by `public` or by their own entries.
-    package mutating func resolved(
+    package mutating func applyResolvedAddresses(
         _ host: String, _ addresses: [IPAddress], until: MonotonicTime
     ) -> (addresses: [IPAddress], grants: [EgressRange]) {
-        let usable = addresses.filter { mayLead(host, to: $0) }.prefix(Limits.egressAddressesMaximum)
+        let usable = addresses.filter { allowsResolving(host, to: $0) }.prefix(Limits.egressAddressesMaximum)
         var given: [EgressRange] = []
-        for address in usable where !address.pointsInward {
+        for address in usable where !address.isInternal {
             for ports in ports(of: host) {
                 let range = EgressRange(EgressAddresses(address), ports)
                 if let known = grants[range], known.until == nil { continue }
-                if grants[range] == nil, !makeRoom() { continue }
+                if grants[range] == nil, !makeRoomForGrant() { continue }
                 grants[range] = Grant(line: Line(.host(host), ports), until: until)
                 given.append(range)
             }
@@ -102,9 +102,9 @@ package struct EgressPolicy: Sendable {
 
     /// Returns whether `host` may resolve to `address`. An internal address must be allowed literally, by its own entry or a
     /// network's, on one of the name's ports.
-    package func mayLead(_ host: String, to address: IPAddress) -> Bool {
+    package func allowsResolving(_ host: String, to address: IPAddress) -> Bool {
         guard mayResolve(host) else { return false }
-        guard address.pointsInward else { return true }
+        guard address.isInternal else { return true }
         let wanted = ports[host] ?? [.allPorts]
         return grants.contains { range, grant in
             grant.until == nil && wanted.contains(where: range.ports.overlaps)
@@ -113,7 +113,7 @@ package struct EgressPolicy: Sendable {
     }
 
     /// Evicts the grant that expires first if the table is full. Returns false if it is full and no grant has an expiry.
-    private mutating func makeRoom() -> Bool {
+    private mutating func makeRoomForGrant() -> Bool {
         guard grants.count >= Limits.egressGrantsMaximum else { return true }
         let ending = grants.compactMap { range, grant in grant.until.map { (range, $0) } }
         guard let first = ending.min(by: { $0.1 < $1.1 }) else { return false }
@@ -140,14 +140,14 @@ package struct EgressPolicy: Sendable {
         return (grants.keys + late.map(EgressRange.init)).sorted()
     }
 
-    package mutating func flowOpened(to endpoint: Endpoint) {
+    package mutating func recordFlowOpened(to endpoint: Endpoint) {
         // Stop tracking at the stack's flow limit. More entries can only be left over from a crashed stack, which never reported
         // their closing.
         guard flows[endpoint] != nil || flows.count < Limits.stackFlowsMaximum else { return }
         flows[endpoint, default: 0] += 1
     }
 
-    package mutating func flowEnded(to endpoint: Endpoint) {
+    package mutating func recordFlowClosed(to endpoint: Endpoint) {
         guard let count = flows[endpoint] else { return }
         flows[endpoint] = count > 1 ? count - 1 : nil
     }
@@ -168,8 +168,8 @@ package struct EgressPolicy: Sendable {
 extension IPAddress {
     /// Whether the address is internal: in a loopback, unspecified, link-local, private, shared, multicast, benchmark (used by
     /// the mesh) or reserved range. A DNS answer alone never allows such an address.
-    package var pointsInward: Bool {
-        guard let number = v4 else { return pointsInwardV6 }
+    package var isInternal: Bool {
+        guard let number = v4 else { return isInternalIPv6 }
         let ranges: [(UInt32, UInt32)] = [
             (0x0000_0000, 8), (0x0A00_0000, 8), (0x6440_0000, 10), (0x7F00_0000, 8), (0xA9FE_0000, 16),
             (0xAC10_0000, 12), (0xC000_0000, 24), (0xC0A8_0000, 16), (0xC612_0000, 15),
@@ -179,7 +179,7 @@ extension IPAddress {
         }
     }
 
-    private var pointsInwardV6: Bool {
+    private var isInternalIPv6: Bool {
         // Only 2000::/3 is global unicast; v4-mapped addresses lie outside it.
         bytes[0] & 0xE0 != 0x20
     }

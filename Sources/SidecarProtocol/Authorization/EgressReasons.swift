@@ -7,11 +7,11 @@ import Workloads
 extension EgressPolicy {
     /// Returns configuration advice for each internal address that `host` resolves to, unless the configuration also lists that
     /// address.
-    package static func inwardLines(
+    package static func internalAddressAdvice(
         _ configuration: WorkloadConfiguration, host: String, leadsTo addresses: [IPAddress]
     ) -> [ConfigurationError] {
         let policy = EgressPolicy(configuration)
-        return addresses.filter { !policy.mayLead(host, to: $0) }.flatMap { address in
+        return addresses.filter { !policy.allowsResolving(host, to: $0) }.flatMap { address in
             policy.ports(of: host).map { advice(host, leadsTo: address, $0) }
         }
     }
@@ -39,7 +39,7 @@ extension EgressPolicy {
         case .addresses(.lan):
             return Remedy.noEgress + ": lan has neither this host itself nor networks behind a router"
         case .addresses(let addresses): return Remedy.noEgress + ": \(addresses) leaves this host itself out"
-        case nil where isPublic && endpoint.address.pointsInward:
+        case nil where isPublic && endpoint.address.isInternal:
             return Remedy.noEgress + ": public leaves private addresses out"
         case nil: return Remedy.noEgress
         }

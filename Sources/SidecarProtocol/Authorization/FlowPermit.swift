@@ -33,7 +33,7 @@ package final class DecisionGate {
     package init(clock: (() -> MonotonicTime)? = nil) { self.clock = clock }
 
     /// Increments the epoch, so that every permit stops admitting bytes until it is confirmed again.
-    func raise() { epoch = DecisionEpoch(number: epoch.number + 1) }
+    func advanceEpoch() { epoch = DecisionEpoch(number: epoch.number + 1) }
 }
 
 /// Which of the two sidecars of a flow this is.

@@ -116,13 +116,13 @@ extension Authorizer {
                 from: peer.workload, to: configuration.workload, isMarkedOutside: isMarkedOutside)
             // For a workload's own published port, policy rules refer to the program's port instead of the published one.
             let named: ServicePort = way == .ownPort ? configuration.programPort(of: port) : port
-            let question: PolicyQuestion = withAliases(.flow(from: peer, to: standing.subject, named))
+            let question: PolicyQuery = withAliases(.flow(from: peer, to: standing.subject, named))
             // Also apply the request rules for outside clients, so that a rule about the forwarding workload can't override them.
             let entered: [PolicySubject] =
                 !way.isOutside || way == .ownPort
                 ? [] : [standing.subject] + (way == .forwarder ? [peer] : [])
-            let entries: [PolicyQuestion] = entered.map {
-                withAliases(PolicyQuestion(from: .outside, to: $0, port: port))
+            let entries: [PolicyQuery] = entered.map {
+                withAliases(PolicyQuery(from: .outside, to: $0, port: port))
             }
             let time: PolicyTime = policy.time(at: now)
             for each in policy.policies {
@@ -140,15 +140,15 @@ extension Authorizer {
     }
 
     /// Extends the policy query to the other ports that map to the same program port, because a denial must apply to those too.
-    private func withAliases(_ question: PolicyQuestion) -> PolicyQuestion {
-        var result: PolicyQuestion = question
+    private func withAliases(_ question: PolicyQuery) -> PolicyQuery {
+        var result: PolicyQuery = question
         let target: ServicePort = configuration.programPort(of: question.port)
         let aliases: [ServicePort] = ([target] + configuration.targets.keys).filter {
             $0 != question.port && configuration.programPort(of: $0) == target
         }
         for name in [question] + question.beside {
             for alias in aliases {
-                var other = PolicyQuestion(from: name.from, to: name.to, port: alias)
+                var other = PolicyQuery(from: name.from, to: name.to, port: alias)
                 other.mayAllow = false
                 result.beside.append(other)
             }

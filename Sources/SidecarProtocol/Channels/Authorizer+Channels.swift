@@ -12,29 +12,33 @@ extension Authorizer {
     /// - Parameter channel: the channel's name, or nil to ask whether any channel is allowed.
     package func mayPublish(_ channel: [UInt8]? = nil, to peer: Peer, at now: Now) -> Decision {
         guard let standing else { return .deny("no certificate of one's own yet", .expiry) }
-        return mayPass(channel, isPublisher: true, peer, from: standing.subject, to: peer.subject, at: now)
+        return decideChannel(
+            channel, isPublisher: true, peer, from: standing.subject, to: peer.subject, at: now)
     }
 
     /// Decides whether this workload may receive messages from the publisher `peer`, on `channel` or, if it is nil, on any channel.
-    package func mayHear(_ channel: [UInt8]? = nil, from peer: Peer, at now: Now) -> Decision {
+    package func mayReceive(_ channel: [UInt8]? = nil, from peer: Peer, at now: Now) -> Decision {
         guard let standing else { return .deny("no certificate of one's own yet", .expiry) }
-        return mayPass(channel, isPublisher: false, peer, from: peer.subject, to: standing.subject, at: now)
+        return decideChannel(
+            channel, isPublisher: false, peer, from: peer.subject, to: standing.subject, at: now)
     }
 
-    private func mayPass(
+    private func decideChannel(
         _ channel: [UInt8]?, isPublisher: Bool, _ peer: Peer, from: PolicySubject, to: PolicySubject,
         at now: Now
     ) -> Decision {
-        let named = mayName(channel, isPublisher: isPublisher, with: peer.workload)
+        let named = configurationDecision(channel, isPublisher: isPublisher, with: peer.workload)
         guard named.isAllowed else { return named }
-        if let refusal = refusal(of: peer, at: now) { return refusal }
-        let question = PolicyQuestion(
+        if let refusal = sessionDenial(of: peer, at: now) { return refusal }
+        let question = PolicyQuery(
             from: from, to: to, port: MeshRange.statePort, channel: channel.map { .named($0) } ?? .any)
         return decide(question, onTopOf: named, at: now)
     }
 
     /// Decides from `publishes` or `subscribes` alone whether the channel may be shared with `workload`.
-    func mayName(_ channel: [UInt8]?, isPublisher: Bool, with workload: WorkloadName) -> Decision {
+    func configurationDecision(_ channel: [UInt8]?, isPublisher: Bool, with workload: WorkloadName)
+        -> Decision
+    {
         let rules = isPublisher ? configuration.publishes : configuration.subscribes
         let key = isPublisher ? "publishes" : "subscribes"
         for (index, rule) in rules.enumerated() where rule.applies(workload, own: configuration.workload) {

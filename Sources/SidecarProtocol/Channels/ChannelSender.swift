@@ -38,7 +38,7 @@ package struct ChannelSender {
     package var waitingByteCount: Int { queue.count - start }
 
     /// Replaces the permitted channel patterns after a configuration change.
-    package mutating func permit(_ patterns: [String]) {
+    package mutating func setPermittedPatterns(_ patterns: [String]) {
         permitted = patterns.map { GlobPattern(Array($0.utf8)) }
     }
 
@@ -67,24 +67,24 @@ package struct ChannelSender {
             text.count <= Limits.channelMessageBytesMaximum,
             hasRoom(for: channel.count + text.count)
         else {
-            miss(1)
+            recordMissed(1)
             return .missed
         }
-        tellMissed()
+        reportMissedMessages()
         ChannelFrame.message(channel: channel, text: text).append(to: &queue)
         sent += 1
         return .queued
     }
 
     /// Counts messages that the subscriber won't receive, so that the gap is reported to it.
-    package mutating func miss(_ count: UInt64) {
+    package mutating func recordMissed(_ count: UInt64) {
         missed += count
         untold += count
     }
 
     /// Removes and returns the next bytes to write to the stream, or nil if none are queued.
-    package mutating func take() -> ArraySlice<UInt8>? {
-        if waitingByteCount == 0 { tellMissed() }
+    package mutating func takeOutput() -> ArraySlice<UInt8>? {
+        if waitingByteCount == 0 { reportMissedMessages() }
         guard waitingByteCount > 0 else { return nil }
         let end = min(queue.count, start + ChannelSender.pieceBytes)
         let piece = queue[start..<end]
@@ -108,7 +108,7 @@ package struct ChannelSender {
         return !isCatchingUp
     }
 
-    private mutating func tellMissed() {
+    private mutating func reportMissedMessages() {
         guard untold > 0 else { return }
         ChannelFrame.missed(untold).append(to: &queue)
         untold = 0
@@ -134,14 +134,14 @@ package struct ChannelReceiver {
     }
 
     /// The encoded frame with the subscribed patterns. It is sent to the publisher's sidecar initially and after each change.
-    package var interest: [UInt8] {
+    package var subscriptionFrame: [UInt8] {
         var bytes: [UInt8] = []
         ChannelFrame.interest(patterns.map { Array($0.utf8) }).append(to: &bytes)
         return bytes
     }
 
     /// Replaces the subscribed patterns after a configuration change. Returns false if they are unchanged.
-    package mutating func want(_ patterns: [String]) -> Bool {
+    package mutating func setSubscribedPatterns(_ patterns: [String]) -> Bool {
         guard patterns != self.patterns else { return false }
         self.patterns = patterns
         wanted = patterns.map { GlobPattern(Array($0.utf8)) }

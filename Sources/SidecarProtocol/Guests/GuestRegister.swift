@@ -46,7 +46,7 @@ package struct GuestRegister: Equatable, Sendable {
         }
     }
 
-    package mutating func invite(
+    package mutating func addToken(
         _ proofHash: [UInt8], toRun names: [IdentityPattern], for life: MonotonicTime.Duration,
         bundle: [UInt8], at now: WallTime
     ) throws(JoinRefusal) {
@@ -75,7 +75,7 @@ package struct GuestRegister: Equatable, Sendable {
 
 extension GuestRegister.Token {
     /// Returns the contents of a guest's issuer certificate, to be signed by a root. Throws if the token is cancelled or expired.
-    package func admit(
+    package func guestCertificateContents(
         _ request: TrustRequest, to domain: String, for life: MonotonicTime.Duration = Limits.guestLifetime,
         serial: UInt64, at now: WallTime
     ) throws(JoinRefusal) -> CertificateContents {

@@ -10,7 +10,7 @@ package enum GuestTokenMessage: Hashable, Sendable {
     case part([UInt8], isLast: Bool)
     /// Forwards a guest's `GuestRequest` to a manager for signing.
     case certify(number: UInt64, recordID: [UInt8], request: [UInt8])
-    /// The manager's encoded `HostReply` to a `certify` message.
+    /// The manager's encoded `HostAdminReply` to a `certify` message.
     case certified(number: UInt64, reply: [UInt8])
 
     package static let idsMaximum: Int = 200

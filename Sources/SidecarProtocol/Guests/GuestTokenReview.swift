@@ -20,7 +20,7 @@ package struct GuestTokenReview {
     private let hosts: [KnownHost]
     private let revoked: Set<[UInt8]>
     private let now: WallTime
-    /// The results of `provesManagers` by trust bundle, because each result takes several signature checks.
+    /// The results of `canVerifyManagers` by trust bundle, because each result takes several signature checks.
     private var proofs: [[UInt8]: Bool] = [:]
 
     package init(_ bundle: TrustBundle, hosts: [KnownHost], revoked: Set<[UInt8]>, at now: WallTime) {
@@ -35,7 +35,7 @@ package struct GuestTokenReview {
     }
 
     /// Returns the hosts at the token's addresses, where a guest without saved state can join.
-    package func entrances(of token: SharedGuestToken) -> [KnownHost] {
+    package func joinableHosts(of token: SharedGuestToken) -> [KnownHost] {
         let addresses: Set<JoinToken.Address> = Set(token.addresses.map(\.value))
         return hosts.filter { $0.endpoints.contains { addresses.contains(.endpoint($0)) } }
     }
@@ -47,20 +47,21 @@ package struct GuestTokenReview {
         case .expired: return token.mayHaveGuests(at: now) ? .expired : nil
         case .active: break
         }
-        if !token.addresses.isEmpty, token.addresses.allSatisfy(\.isOfHost), entrances(of: token).isEmpty {
+        if !token.addresses.isEmpty, token.addresses.allSatisfy(\.isOfHost), joinableHosts(of: token).isEmpty
+        {
             return .addressesGone
         }
-        if !provesManagers(token.terms.bundle) { return .managersChanged }
+        if !canVerifyManagers(token.terms.bundle) { return .managersChanged }
         if bundle.roster.mayForgetRootSoon(token.signer) { return .managerRemoved }
         return token.terms.expiresSoon(at: now) ? .expiresSoon : nil
     }
 
-    private mutating func provesManagers(_ first: [UInt8]) -> Bool {
+    private mutating func canVerifyManagers(_ first: [UInt8]) -> Bool {
         if let known = proofs[first] { return known }
         func activeRoots(_ bundle: TrustBundle) -> Set<[UInt8]> {
             Set(bundle.roots.map(\.signingKey.keyID).filter(bundle.roster.isActive))
         }
-        let derived: TrustBundle? = try? TrustBundle(canonical: first).asGuest(
+        let derived: TrustBundle? = try? TrustBundle(canonical: first).derivedForGuest(
             taking: bundle.roster.statements)
         let isProved: Bool = derived.map(activeRoots) == activeRoots(bundle)
         proofs[first] = isProved

@@ -116,7 +116,7 @@ package struct SharedGuestToken: Hashable, Sendable {
         case .ended: throw .guestTokenEnded
         }
         // The clock check also limits the time in which a host that has seen the request can replay it.
-        if let refusal = JoinRefusal.ofClock(request.time, at: now) { throw refusal }
+        if let refusal = JoinRefusal.forClockSkew(request.time, at: now) { throw refusal }
         guard !isRevoked(request.trustRequest.issuerKey.keyID) else { throw .guestRevoked }
         try GuestRegister.validate(terms.names)
         return request.trustRequest

@@ -56,22 +56,22 @@ package struct InstanceChoice {
         _ all: [Candidate], split: (shares: VersionShares, point: UInt64)? = nil,
         at now: MonotonicTime, chances: inout some RandomNumberGenerator
     ) -> Candidate? {
-        var left = healthy(all, at: now)
-        if let split { left = ofVersion(left, split.shares, split.point) }
+        var left = healthyCandidates(all, at: now)
+        if let split { left = candidatesOfChosenVersion(left, split.shares, split.point) }
         guard left.count > 1 else { return left.first }
-        if let tried = left.first(where: { $0.experience.wantsTrial(at: now) }) { return tried }
-        return InstanceChoice(left, at: now).nearest(left, &chances)
+        if let tried = left.first(where: { $0.experience.isDueForTrial(at: now) }) { return tried }
+        return InstanceChoice(left, at: now).nearestAcceptable(left, &chances)
     }
 
     private init(_ candidates: [Candidate], at now: MonotonicTime) {
         self.now = now
-        let known = candidates.compactMap { $0.experience.measured.map { Double($0.nanoseconds) } }
+        let known = candidates.compactMap { $0.experience.averageLatency.map { Double($0.nanoseconds) } }
         bestLatency = max(500_000, known.min() ?? 0)
     }
 
     /// Returns the candidates that aren't temporarily excluded for failures. At most half of all candidates are excluded.
-    package static func healthy(_ all: [Candidate], at now: MonotonicTime) -> [Candidate] {
-        let out = all.filter { $0.experience.isLeftOut(at: now) }
+    package static func healthyCandidates(_ all: [Candidate], at now: MonotonicTime) -> [Candidate] {
+        let out = all.filter { $0.experience.isExcluded(at: now) }
         guard !out.isEmpty else { return all }
         let kept = Set(
             out.sorted {
@@ -83,24 +83,24 @@ package struct InstanceChoice {
 
     /// Returns the candidates of the version that `point` selects. The weight of a version without instances goes to the others.
     /// If no listed version is running, all candidates are returned.
-    static func ofVersion(
+    static func candidatesOfChosenVersion(
         _ candidates: [Candidate], _ shares: VersionShares, _ point: UInt64
     ) -> [Candidate] {
-        let groups = candidates.map { shares.position(of: $0.version) }
+        let groups = candidates.map { shares.shareIndex(of: $0.version) }
         let weights = shares.weights.enumerated().map { groups.contains($0.offset) ? $0.element : 0 }
-        guard let chosen = FlowSpread.position(of: point, among: weights) else { return candidates }
+        guard let chosen = TrafficSplitSequence.position(of: point, among: weights) else { return candidates }
         return zip(candidates, groups).filter { $0.1 == chosen }.map(\.0)
     }
 
     // MARK: Locality
 
-    private func nearest(
+    private func nearestAcceptable(
         _ candidates: [Candidate], _ chances: inout some RandomNumberGenerator
     ) -> Candidate? {
         var best: Candidate?
         for locality in Locality.allCases {
             let tier = candidates.filter { $0.locality == locality }
-            guard let next = better(of: tier, &chances) else { continue }
+            guard let next = betterOfTwo(of: tier, &chances) else { continue }
             guard let near = best else {
                 best = next
                 continue
@@ -113,7 +113,7 @@ package struct InstanceChoice {
     private func isClearlyWorse(_ near: Candidate, than far: Candidate) -> Bool {
         if near.load > 4 * far.load + 100 { return true }
         let latency = latency(near)
-        guard far.experience.measured != nil else {
+        guard far.experience.averageLatency != nil else {
             // A single flow probes whether the farther instance is better.
             return latency > 5_000_000 && far.experience.open == 0
         }
@@ -122,7 +122,8 @@ package struct InstanceChoice {
 
     // MARK: Best of two random choices
 
-    private func better(of tier: [Candidate], _ chances: inout some RandomNumberGenerator) -> Candidate? {
+    private func betterOfTwo(of tier: [Candidate], _ chances: inout some RandomNumberGenerator) -> Candidate?
+    {
         guard tier.count > 1 else { return tier.first }
         let first = Int(chances.next(upperBound: UInt64(tier.count)))
         let second = (first + 1 + Int(chances.next(upperBound: UInt64(tier.count - 1)))) % tier.count

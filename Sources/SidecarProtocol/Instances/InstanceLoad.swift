@@ -25,7 +25,7 @@ package struct InstanceLoad: Hashable, Sendable {
 
     /// Returns whether the load has changed enough since `other` to be reported again: by more than a quarter, and by more than 8
     /// flows.
-    package func differs(from other: InstanceLoad?) -> Bool {
+    package func differsSignificantly(from other: InstanceLoad?) -> Bool {
         guard let other else { return true }
         let difference = flows > other.flows ? flows - other.flows : other.flows - flows
         return difference > max(8, other.flows / 4)

@@ -22,9 +22,9 @@ package struct InstanceStatistics: Sendable {
     package private(set) var failed: UInt64 = 0
     package private(set) var pauses: UInt64 = 0
     /// The instance's current exclusion from load balancing: its reason and earliest end. Nil if it isn't excluded.
-    package private(set) var pause: Pause?
+    package private(set) var pause: Exclusion?
 
-    package struct Pause: Sendable {
+    package struct Exclusion: Sendable {
         package var reason: String
         package var end: MonotonicTime
         /// The number of consecutive exclusions without a success in between.
@@ -35,15 +35,15 @@ package struct InstanceStatistics: Sendable {
 
     package init() {}
 
-    package func isLeftOut(at now: MonotonicTime) -> Bool {
+    package func isExcluded(at now: MonotonicTime) -> Bool {
         pause.map { now < $0.end || $0.trial != nil } ?? false
     }
 
-    package func wantsTrial(at now: MonotonicTime) -> Bool { pause != nil && !isLeftOut(at: now) }
+    package func isDueForTrial(at now: MonotonicTime) -> Bool { pause != nil && !isExcluded(at: now) }
 
     // MARK: Latency
 
-    package var measured: MonotonicTime.Duration? { latency.map { .init(nanoseconds: UInt64($0)) } }
+    package var averageLatency: MonotonicTime.Duration? { latency.map { .init(nanoseconds: UInt64($0)) } }
 
     /// Returns the estimated latency in nanoseconds. The measurement decays towards `best` as it ages.
     func expectedLatency(at now: MonotonicTime, best: Double) -> Double {
@@ -56,7 +56,7 @@ package struct InstanceStatistics: Sendable {
         (now - measuredAt).seconds / InstanceStatistics.memory.seconds
     }
 
-    package mutating func answered(after duration: MonotonicTime.Duration, at now: MonotonicTime) {
+    package mutating func recordLatency(after duration: MonotonicTime.Duration, at now: MonotonicTime) {
         let sample = Double(duration.nanoseconds)
         let age = age(at: now)
         latency = latency.map { $0 + (sample - $0) * max(0.3, age / (1 + age)) } ?? sample
@@ -65,18 +65,18 @@ package struct InstanceStatistics: Sendable {
 
     // MARK: Flows
 
-    package mutating func begin(_ flow: FlowHandle, isCounted: Bool = true, at now: MonotonicTime) {
+    package mutating func recordFlowStart(_ flow: FlowHandle, isCounted: Bool = true, at now: MonotonicTime) {
         open += 1
         if isCounted { taken &+= 1 }
-        if wantsTrial(at: now) { pause?.trial = flow }
+        if isDueForTrial(at: now) { pause?.trial = flow }
     }
 
-    package mutating func end(_ flow: FlowHandle) {
+    package mutating func recordFlowEnd(_ flow: FlowHandle) {
         open -= 1
         if pause?.trial == flow { pause?.trial = nil }
     }
 
-    package mutating func succeeded() {
+    package mutating func recordSuccess() {
         failures = 0
         pause = nil
     }
@@ -91,7 +91,7 @@ package struct InstanceStatistics: Sendable {
         let count = (pause?.count ?? 0) + 1
         let duration = Limits.instancePauseFirst * (1 << UInt64(min(count - 1, 10)))
         pauses &+= 1
-        pause = Pause(reason: reason, end: now + min(duration, Limits.instancePauseMaximum), count: count)
+        pause = Exclusion(reason: reason, end: now + min(duration, Limits.instancePauseMaximum), count: count)
         return true
     }
 
@@ -100,10 +100,10 @@ package struct InstanceStatistics: Sendable {
         taken &+= summary.requests
         failed &+= summary.failures
         if let duration = summary.pause {
-            if !isLeftOut(at: now) { pauses &+= 1 }
-            pause = Pause(reason: RequestSummary.pauseReason, end: now + duration)
+            if !isExcluded(at: now) { pauses &+= 1 }
+            pause = Exclusion(reason: RequestSummary.pauseReason, end: now + duration)
         } else if summary.requests > summary.failures {
-            succeeded()
+            recordSuccess()
         }
     }
 

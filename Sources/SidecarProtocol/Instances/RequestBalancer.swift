@@ -13,7 +13,7 @@ import Workloads
 
 package struct RequestBalancer {
     /// Tracks a request that is waiting for its response.
-    package struct Ticket {
+    package struct PendingRequest {
         fileprivate let link: LinkID
         fileprivate let number: FlowHandle
         fileprivate let startedAt: MonotonicTime
@@ -24,7 +24,7 @@ package struct RequestBalancer {
 
     package enum Result { case succeeded, failed, cancelled }
 
-    package enum Need {
+    package enum SelectionContext {
         case request
         /// The first request of a new connection, which prefers the instance with the fewest connections.
         case newConnection
@@ -32,7 +32,7 @@ package struct RequestBalancer {
         case requestNear([LinkID], connections: Int)
     }
 
-    private struct Member {
+    private struct InstanceState {
         var state: RequestRoute.State
         var candidate: InstanceChoice.Candidate
         var turn: UInt64 = 0
@@ -49,9 +49,9 @@ package struct RequestBalancer {
         var load: Int { candidate.experience.open }
     }
 
-    private var members: [Member] = []
+    private var members: [InstanceState] = []
     private var shares: VersionShares?
-    private var spread: FlowSpread
+    private var spread: TrafficSplitSequence
     private var sequence: UInt64 = 0
 
     /// The latency difference, in nanoseconds, below which an instance isn't considered slow. A busy host's scheduler can delay
@@ -60,16 +60,16 @@ package struct RequestBalancer {
     private static let comparisonInterval: MonotonicTime.Duration = .seconds(10)
 
     package init(_ route: RequestRoute) {
-        spread = FlowSpread(at: route.point)
-        adopt(route)
+        spread = TrafficSplitSequence(at: route.point)
+        updateRoute(route)
     }
 
-    package mutating func adopt(_ route: RequestRoute) {
+    package mutating func updateRoute(_ route: RequestRoute) {
         shares = route.split.map(VersionShares.init)
         members = route.instances.map { instance in
-            var member: Member =
+            var member: InstanceState =
                 index(of: instance.link).map { members[$0] }
-                ?? Member(
+                ?? InstanceState(
                     state: instance.state,
                     candidate: .init(link: instance.link, version: VersionPrefix(stated: instance.version)))
             member.state = instance.state
@@ -87,7 +87,7 @@ package struct RequestBalancer {
         members.contains { $0.state == .open && $0.candidate.link != link }
     }
 
-    package var openCount: Int { members.count { $0.state == .open } }
+    package var openInstanceCount: Int { members.count { $0.state == .open } }
 
     package mutating func moveConnection(from old: LinkID?, to new: LinkID?) {
         // Don't go below zero, because an instance that has left the route and returned has lost its connection count.
@@ -101,14 +101,16 @@ package struct RequestBalancer {
 
     /// Returns the session of the instance that should get the request, or nil if no instance is open.
     package mutating func choose(
-        for need: Need = .request, avoiding avoided: LinkID? = nil, at now: MonotonicTime
+        for need: SelectionContext = .request, avoiding avoided: LinkID? = nil, at now: MonotonicTime
     ) -> LinkID? {
         if members.count == 1 { return hasOpenInstance(besides: avoided) ? members[0].candidate.link : nil }
-        var eligible: [InstanceChoice.Candidate] = InstanceChoice.healthy(
+        var eligible: [InstanceChoice.Candidate] = InstanceChoice.healthyCandidates(
             members.compactMap { $0.state == .open && $0.candidate.link != avoided ? $0.candidate : nil },
             at: now)
-        if let shares { eligible = InstanceChoice.ofVersion(eligible, shares, spread.next()) }
-        let trial: Int? = eligible.first { $0.experience.wantsTrial(at: now) }.flatMap { index(of: $0.link) }
+        if let shares { eligible = InstanceChoice.candidatesOfChosenVersion(eligible, shares, spread.next()) }
+        let trial: Int? = eligible.first { $0.experience.isDueForTrial(at: now) }.flatMap {
+            index(of: $0.link)
+        }
         guard
             let chosen = trial
                 ?? choose(for: need, among: eligible.compactMap { index(of: $0.link) }, at: now)
@@ -120,7 +122,7 @@ package struct RequestBalancer {
         return members[chosen].candidate.link
     }
 
-    private func choose(for need: Need, among eligible: [Int], at now: MonotonicTime) -> Int? {
+    private func choose(for need: SelectionContext, among eligible: [Int], at now: MonotonicTime) -> Int? {
         guard case .requestNear(let links, let connections) = need else {
             guard case .newConnection = need else { return next(among: eligible, at: now) }
             return next(among: eligible, byConnections: true, at: now)
@@ -159,7 +161,7 @@ package struct RequestBalancer {
                     && now >= members[$0].slowUntil
             }
             if let next = ready.min(by: { rank($0) < rank($1) }) {
-                return comparison(for: next, among: eligible, at: now) ?? next
+                return latencyProbeTarget(for: next, among: eligible, at: now) ?? next
             }
         }
         return idlest
@@ -167,7 +169,7 @@ package struct RequestBalancer {
 
     /// Returns a more distant instance that should get this request as a latency probe, or nil. A near instance can be judged
     /// slow only by comparison, and distant instances otherwise get no requests to measure.
-    private func comparison(for near: Int, among eligible: [Int], at now: MonotonicTime) -> Int? {
+    private func latencyProbeTarget(for near: Int, among eligible: [Int], at now: MonotonicTime) -> Int? {
         guard members[near].latency > Self.slowMargin else { return nil }
         let farther: [Int] = eligible.filter {
             members[$0].candidate.locality > members[near].candidate.locality
@@ -180,31 +182,33 @@ package struct RequestBalancer {
 
     // MARK: Results
 
-    package mutating func start(on link: LinkID?, at now: MonotonicTime) -> Ticket? {
+    package mutating func startRequest(on link: LinkID?, at now: MonotonicTime) -> PendingRequest? {
         guard let link, let index = index(of: link) else { return nil }
         sequence += 1
-        let ticket = Ticket(link: link, number: FlowHandle(number: sequence), startedAt: now)
-        members[index].candidate.experience.begin(ticket.number, at: now)
-        summarize(index) { $0.requests += 1 }
+        let ticket = PendingRequest(link: link, number: FlowHandle(number: sequence), startedAt: now)
+        members[index].candidate.experience.recordFlowStart(ticket.number, at: now)
+        updateSummary(index) { $0.requests += 1 }
         return ticket
     }
 
-    package mutating func finish(_ ticket: Ticket, _ result: Result, at now: MonotonicTime) {
+    package mutating func finishRequest(_ ticket: PendingRequest, _ result: Result, at now: MonotonicTime) {
         // Ignore the result if the instance has left the route and returned, because its earlier requests are no longer counted.
         guard let index = index(of: ticket.link), members[index].load > 0 else { return }
         if result == .succeeded {
-            members[index].candidate.experience.succeeded()
-            measure(index, now - ticket.startedAt, at: now)
+            members[index].candidate.experience.recordSuccess()
+            recordLatency(index, now - ticket.startedAt, at: now)
         } else if result == .failed || now >= ticket.overdueAt {
             _ = members[index].candidate.experience.failed(ticket.number, RequestSummary.pauseReason, at: now)
-            summarize(index) { $0.failures += 1 }
+            updateSummary(index) { $0.failures += 1 }
         }
-        members[index].candidate.experience.end(ticket.number)
+        members[index].candidate.experience.recordFlowEnd(ticket.number)
     }
 
     /// Updates an instance's latency from a response, and marks it as slow if necessary. This is done only on responses, because
     /// an old latency may come from requests that were slow on all instances.
-    private mutating func measure(_ index: Int, _ duration: MonotonicTime.Duration, at now: MonotonicTime) {
+    private mutating func recordLatency(
+        _ index: Int, _ duration: MonotonicTime.Duration, at now: MonotonicTime
+    ) {
         let latency: UInt64 = min(duration.nanoseconds, members[index].latency * 5 / 4 + 100_000)
         (members[index].latency, members[index].lastDuration) = (latency, duration.nanoseconds)
         let isSlow: Bool =
@@ -215,7 +219,7 @@ package struct RequestBalancer {
         members[index].slowUntil = isSlow ? now + min(.init(nanoseconds: 10 * latency), .seconds(10)) : now
     }
 
-    private mutating func summarize(_ index: Int, _ change: (inout RequestSummary) -> Void) {
+    private mutating func updateSummary(_ index: Int, _ change: (inout RequestSummary) -> Void) {
         var summary: RequestSummary =
             members[index].summary ?? RequestSummary(link: members[index].candidate.link)
         change(&summary)

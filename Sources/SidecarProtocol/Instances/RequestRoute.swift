@@ -29,7 +29,7 @@ package struct RequestRoute: Hashable, Sendable {
 
     package var instances: [Instance]
     package var split: TrafficSplit?
-    /// The starting point of this caller's `FlowSpread`, which distributes requests over a traffic split.
+    /// The starting point of this caller's `TrafficSplitSequence`, which distributes requests over a traffic split.
     package let point: UInt64
 
     package init(instances: [Instance] = [], split: TrafficSplit? = nil, point: UInt64 = 0) {

@@ -16,7 +16,7 @@ extension HostRegister {
                             .text(host.name), .bytes(host.key.bytes),
                             .texts(host.names.map(\.description)),
                             host.joined.item,
-                        ] + host.rights)
+                        ] + host.encodedRights)
                 }),
         ]).encoded()
     }
@@ -32,12 +32,12 @@ extension HostRegister {
     /// Returns the encoded invitations file, or nil if there are no invitations.
     ///
     /// - Parameter boot: the kernel's ID of the current boot.
-    package func invitations(in boot: String, at now: Now) -> [UInt8]? {
+    package func encodedInvitations(in boot: String, at now: Now) -> [UInt8]? {
         guard !invitations.isEmpty else { return nil }
         let items = invitations.sorted { $0.key.lexicographicallyPrecedes($1.key) }.map { proof, invitation in
             CBOR.array([
                 .bytes(proof), .texts(invitation.names.map(\.description)),
-                InvitationEnd(invitation.until, in: boot, at: now).item,
+                InvitationExpiry(invitation.until, in: boot, at: now).item,
                 .unsigned(UInt64(invitation.places)),
                 .array(
                     invitation.joined.map { host in
@@ -45,7 +45,7 @@ extension HostRegister {
                             [
                                 .text(host.name), .bytes(host.key.bytes),
                                 host.joined.item,
-                            ] + host.rights)
+                            ] + host.encodedRights)
                     }),
                 .bool(invitation.manages), .bytes(invitation.bundle),
             ])
@@ -54,7 +54,7 @@ extension HostRegister {
     }
 
     /// Loads the invitations that an earlier issuer process saved.
-    package mutating func take(
+    package mutating func load(
         invitations bytes: [UInt8], in boot: String, at now: Now
     ) throws(CBORError) {
         let (schema, file) = try CBORFields.message(bytes, of: "invitations")
@@ -63,7 +63,7 @@ extension HostRegister {
         for item in try file.array(0, atMost: Limits.invitationsMaximum) {
             let fields = try CBORFields(array: item, of: "invitation", atLeast: 5)
             var invitation = try Invitation(
-                names: fields.patterns(1), until: InvitationEnd(fields.item(2)).time(in: boot, at: now),
+                names: fields.patterns(1), until: InvitationExpiry(fields.item(2)).time(in: boot, at: now),
                 places: Int(fields.unsigned(3, in: 1...UInt64(Limits.invitationHostsMaximum))))
             if let bundle = fields[6]?.asBytes {
                 invitation.manages = fields.isTrue(5)
@@ -82,7 +82,7 @@ extension HostRegister {
 }
 
 extension HostRegister.Host {
-    fileprivate var rights: [CBOR] {
+    fileprivate var encodedRights: [CBOR] {
         mayManage ? [.bool(true), .bool(true)] : mayOperate ? [.bool(true)] : []
     }
 

@@ -103,7 +103,7 @@ package struct HostRegister: Sendable {
         let rest = hosts.filter { $0.key != former?.key }
         guard rest.count < Limits.registeredHostsMaximum else { throw .tooManyHosts }
         guard !rest.contains(where: { $0.key == request.issuerKey }) else { throw .joined }
-        let name = HostRegister.freeName(
+        let name = HostRegister.uniqueHostName(
             former?.name ?? request.host, besides: rest.map(\.name) + others + [own])
         if let former, name != former.name { throw .nameTaken(former.name) }
         var host = Host(
@@ -140,7 +140,7 @@ package struct HostRegister: Sendable {
     }
 
     /// Invalidates all existing join tokens.
-    package mutating func endInvitations(at now: MonotonicTime) {
+    package mutating func expireAllInvitations(at now: MonotonicTime) {
         for (proof, invitation) in invitations where now < invitation.until {
             invitations[proof]?.until = now
         }
@@ -174,7 +174,7 @@ package struct HostRegister: Sendable {
     }
 
     /// Returns an unused host name, such as `web` or `web-2`, because newly installed machines often share a name.
-    private static func freeName(_ wanted: String, besides others: [String]) -> String {
+    private static func uniqueHostName(_ wanted: String, besides others: [String]) -> String {
         let taken = Set(others)
         if !taken.contains(wanted) { return wanted }
         var number = 2
@@ -311,7 +311,7 @@ package enum JoinRefusal: Error, Equatable, Sendable, CustomStringConvertible {
     }
 
     /// Returns a refusal if the clocks differ so much that one host's certificates wouldn't be valid on the other; otherwise nil.
-    package static func ofClock(_ theirs: WallTime, at now: WallTime) -> JoinRefusal? {
+    package static func forClockSkew(_ theirs: WallTime, at now: WallTime) -> JoinRefusal? {
         let ahead = theirs.milliseconds - now.milliseconds
         return ahead.magnitude > Limits.peerClockSkew.milliseconds ? .otherClock(milliseconds: ahead) : nil
     }

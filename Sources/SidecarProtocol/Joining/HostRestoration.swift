@@ -29,7 +29,7 @@ package struct HostRestoration: Hashable, Sendable {
     package static let bytesMaximum = 256
 
     /// Returns the key of a host's restoration record in the domain's store.
-    package static func key(of host: String) -> String { "restored:\(host)" }
+    package static func storeKey(of host: String) -> String { "restored:\(host)" }
 }
 
 extension MeshPaths {

@@ -33,10 +33,10 @@ extension JoinToken {
     package init(typed text: String) throws(InvitationTextError) {
         let values = try JoinTokenAlphabet.values(of: text)
         guard !values.isEmpty else { throw .empty }
-        do throws(Refusal) {
+        do throws(ParseError) {
             self = try JoinToken(values: values)
         } catch {
-            if let error = JoinToken.slip(in: values) { throw error }
+            if let error = JoinToken.findTypo(in: values) { throw error }
             switch error {
             case .length(nil): throw .incomplete(missing: nil)
             case .length(let expected?):
@@ -48,17 +48,17 @@ extension JoinToken {
         }
     }
 
-    private init(values: [UInt8]) throws(Refusal) {
+    private init(values: [UInt8]) throws(ParseError) {
         let (bytes, isExact) = JoinTokenAlphabet.bytes(of: values)
         try self.init(parsing: bytes)
         guard isExact else { throw .length(expected: bytes.count) }
     }
 
     /// Finds a typo: one changed letter, or two swapped ones, that would make the token valid.
-    private static func slip(in values: [UInt8]) -> InvitationTextError? {
+    private static func findTypo(in values: [UInt8]) -> InvitationTextError? {
         guard values.count <= JoinTokenAlphabet.searchedMaximum else { return nil }
         let effects = values.indices.map { InvitationChecksum.effects(at: $0, of: values.count) }
-        let wanted = InvitationChecksum.rest(of: JoinTokenAlphabet.bytes(of: values).bytes)
+        let wanted = InvitationChecksum.residue(of: JoinTokenAlphabet.bytes(of: values).bytes)
         var found: Set<Int> = []
         func tryOut(_ change: UInt8, at places: Range<Int>) {
             let effect = places.reduce(0) { $0 ^ effects[$1][Int(change)] }
@@ -84,7 +84,7 @@ extension JoinToken {
 /// Computes the effect of typos on a token's checksum. CRC is linear, so the effect of flipping a bit doesn't depend on the other bits.
 private enum InvitationChecksum {
     /// Returns the computed checksum XOR the one stored in the token, which is zero if they match.
-    static func rest(of bytes: [UInt8]) -> UInt32 {
+    static func residue(of bytes: [UInt8]) -> UInt32 {
         guard bytes.count > 4 else { return 1 }
         return CRC32C.checksum(Array(bytes.dropLast(4))) ^ bytes.suffix(4).reduce(0) { $0 << 8 | UInt32($1) }
     }
@@ -92,11 +92,11 @@ private enum InvitationChecksum {
     /// Returns how each possible change of the character at `index` affects `rest`, indexed by the flipped bits.
     static func effects(at index: Int, of count: Int) -> [UInt32] {
         var letters = [UInt8](repeating: 0, count: count)
-        let nothing = rest(of: JoinTokenAlphabet.bytes(of: letters).bytes)
+        let nothing = residue(of: JoinTokenAlphabet.bytes(of: letters).bytes)
         var effects = [UInt32](repeating: 0, count: 32)
         for bit in 0..<5 {
             letters[index] = 1 << UInt8(bit)
-            let effect = rest(of: JoinTokenAlphabet.bytes(of: letters).bytes) ^ nothing
+            let effect = residue(of: JoinTokenAlphabet.bytes(of: letters).bytes) ^ nothing
             for change in 0..<32 where change >> bit & 1 == 1 { effects[change] ^= effect }
         }
         return effects
@@ -146,7 +146,7 @@ private enum JoinTokenAlphabet {
 
     static func values(of text: String) throws(InvitationTextError) -> [UInt8] {
         var values: [UInt8] = []
-        for character in text where !isBetween(character) {
+        for character in text where !isSeparator(character) {
             guard let value = value(of: character) else { throw .foreign(character) }
             values.append(value)
         }
@@ -173,7 +173,7 @@ private enum JoinTokenAlphabet {
     }
 
     /// Whether the character is a separator, which is ignored.
-    private static func isBetween(_ character: Character) -> Bool {
+    private static func isSeparator(_ character: Character) -> Bool {
         if character.isWhitespace { return true }
         return character.unicodeScalars.allSatisfy { scalar in
             switch scalar.properties.generalCategory {

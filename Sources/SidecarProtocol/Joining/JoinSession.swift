@@ -43,7 +43,8 @@ package struct JoinSession {
         self.init(answering: secret, ephemeral: ephemeral)
         let versions = Preamble.versions
         let preamble = Preamble(
-            pattern: .invitation, offered: versions, chosen: versions.upperBound, domain: secret.place,
+            pattern: .invitation, offered: versions, chosen: versions.upperBound,
+            domain: secret.opaqueDomainID,
             topic: JoinSession.topic)
         var state = handshake(preamble, isInitiator: true)
         do {
@@ -68,8 +69,8 @@ package struct JoinSession {
         input += bytes
         var messages: [[UInt8]] = []
         do throws(SessionError) {
-            while let unit = try nextUnit() {
-                if let message = try take(unit) { messages.append(message) }
+            while let unit = try nextFrame() {
+                if let message = try process(unit) { messages.append(message) }
             }
         } catch {
             phase = .failed
@@ -82,7 +83,7 @@ package struct JoinSession {
 
     package mutating func send(_ message: [UInt8]) throws(SessionError) {
         guard case .established(var transport) = phase else { throw .handshake(.outOfTurn) }
-        do { appendUnit(try transport.send.encrypt(associatedData: [], plaintext: message)) } catch {
+        do { appendFrame(try transport.send.encrypt(associatedData: [], plaintext: message)) } catch {
             throw .record(error)
         }
         phase = .established(transport)
@@ -90,7 +91,7 @@ package struct JoinSession {
 
     // MARK: Framing
 
-    private mutating func nextUnit() throws(SessionError) -> [UInt8]? {
+    private mutating func nextFrame() throws(SessionError) -> [UInt8]? {
         var (head, count) = (0, 0)
         switch phase {
         case .failed: return nil
@@ -114,14 +115,14 @@ package struct JoinSession {
         return Array(input[head..<(head + count)])
     }
 
-    private mutating func appendUnit(_ unit: [UInt8]) {
+    private mutating func appendFrame(_ unit: [UInt8]) {
         output.appendBigEndian(UInt16(truncatingIfNeeded: unit.count))
         output += unit
     }
 
-    private mutating func take(_ unit: [UInt8]) throws(SessionError) -> [UInt8]? {
+    private mutating func process(_ unit: [UInt8]) throws(SessionError) -> [UInt8]? {
         switch phase {
-        case .awaitingFirstFlight: try answer(FirstFlight(parsing: unit))
+        case .awaitingFirstFlight: try respondToFirstFlight(FirstFlight(parsing: unit))
         case .awaitingAnswer(var state):
             do { _ = try state.readMessage(unit) } catch { throw .handshake(error) }
             phase = .established(state.split())
@@ -139,10 +140,10 @@ package struct JoinSession {
 
     // MARK: The handshake
 
-    private mutating func answer(_ flight: FirstFlight) throws(SessionError) {
+    private mutating func respondToFirstFlight(_ flight: FirstFlight) throws(SessionError) {
         let preamble = flight.preamble
         guard preamble.pattern == .invitation else { throw .malformedPreamble }
-        guard preamble.domain == secret.place else { throw .otherDomain }
+        guard preamble.domain == secret.opaqueDomainID else { throw .otherDomain }
         guard flight.isTagged(with: secret.tagKey) else { throw .wrongPreambleTag }
         guard highestCommonVersion(preamble.offered, Preamble.versions) == preamble.chosen else {
             throw .version(chosen: preamble.chosen, peer: preamble.offered)
@@ -150,7 +151,7 @@ package struct JoinSession {
         var state = handshake(preamble, isInitiator: false)
         do {
             _ = try state.readMessage(flight.message)
-            appendUnit(try state.writeMessage(payload: []))
+            appendFrame(try state.writeMessage(payload: []))
         } catch { throw .handshake(error) }
         phase = .established(state.split())
     }

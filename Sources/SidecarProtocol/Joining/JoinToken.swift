@@ -34,16 +34,16 @@ package struct JoinToken: Hashable, Sendable {
     ) {
         self.isForGuests = isForGuests
         self.addresses = Array(addresses.prefix(Limits.invitationEndpointsMaximum))
-        self.bundle = JoinToken.beginning(of: bundle)
+        self.bundle = JoinToken.hashPrefix(of: bundle)
         self.secret = secret
     }
 
     /// Returns whether the token was created with this trust bundle.
-    package func names(_ bundle: TrustBundle) -> Bool {
-        isEqualInConstantTime(self.bundle, JoinToken.beginning(of: bundle))
+    package func matchesBundle(_ bundle: TrustBundle) -> Bool {
+        isEqualInConstantTime(self.bundle, JoinToken.hashPrefix(of: bundle))
     }
 
-    private static func beginning(of bundle: TrustBundle) -> [UInt8] {
+    private static func hashPrefix(of bundle: TrustBundle) -> [UInt8] {
         Array(SHA256.hash(bundle.encoded).prefix(bundleBytes))
     }
 
@@ -56,7 +56,7 @@ package struct JoinToken: Hashable, Sendable {
         let version: UInt8 = isForGuests ? JoinToken.guestVersion : JoinToken.hostVersion
         for (index, address) in addresses.enumerated() {
             let (kind, content) = address.encoded
-            bytes.append(version | (index == addresses.count - 1 ? Mark.last : 0) | kind)
+            bytes.append(version | (index == addresses.count - 1 ? HeaderBits.last : 0) | kind)
             bytes += content
         }
         bytes += bundle + secret.bytes
@@ -68,12 +68,12 @@ package struct JoinToken: Hashable, Sendable {
     /// The format version of guest tokens. Earlier releases reject it, because they would otherwise join as hosts.
     private static let guestVersion: UInt8 = 0x20
 
-    private enum Mark {
+    private enum HeaderBits {
         static let last: UInt8 = 8
         static let kind: UInt8 = 7
     }
 
-    package enum Refusal: Error, Equatable, Sendable {
+    package enum ParseError: Error, Equatable, Sendable {
         /// The token has the wrong length; `expected` is nil if too few bytes are there to tell.
         case length(expected: Int?)
         case checksum
@@ -81,7 +81,7 @@ package struct JoinToken: Hashable, Sendable {
         case malformed
     }
 
-    package init(parsing bytes: [UInt8]) throws(Refusal) {
+    package init(parsing bytes: [UInt8]) throws(ParseError) {
         let (addresses, end) = try JoinToken.addresses(bytes)
         let count = end + JoinToken.bundleBytes + InvitationSecret.byteCount + 4
         guard bytes.count == count else { throw .length(expected: count) }
@@ -96,7 +96,7 @@ package struct JoinToken: Hashable, Sendable {
     }
 
     /// Parses the addresses, with nil for an invalid one. This precedes the checksum test, because the token's length depends on them.
-    private static func addresses(_ bytes: [UInt8]) throws(Refusal) -> (places: [Address?], end: Int) {
+    private static func addresses(_ bytes: [UInt8]) throws(ParseError) -> (places: [Address?], end: Int) {
         var addresses: [Address?] = []
         var start = 0
         while addresses.count < Limits.invitationEndpointsMaximum {
@@ -104,13 +104,13 @@ package struct JoinToken: Hashable, Sendable {
             let head = bytes[start]
             guard head & 0xF0 == bytes[0] & 0xF0 else { throw .checksum }
             guard [hostVersion, guestVersion].contains(head & 0xF0) else { throw .laterVersion }
-            guard let count = try Address.byteCount(head & Mark.kind, bytes[(start + 1)...]) else {
+            guard let count = try Address.byteCount(head & HeaderBits.kind, bytes[(start + 1)...]) else {
                 throw .checksum
             }
             guard bytes.count > start + count else { throw .length(expected: nil) }
-            addresses.append(Address(head & Mark.kind, Array(bytes[(start + 1)...(start + count)])))
+            addresses.append(Address(head & HeaderBits.kind, Array(bytes[(start + 1)...(start + count)])))
             start += 1 + count
-            if head & Mark.last != 0 { return (addresses, start) }
+            if head & HeaderBits.last != 0 { return (addresses, start) }
         }
         throw .checksum
     }
@@ -141,7 +141,7 @@ extension JoinToken.Address {
     /// Returns the encoded length of an address of this kind, excluding its header byte, or nil for an unknown kind.
     fileprivate static func byteCount(
         _ kind: UInt8, _ rest: ArraySlice<UInt8>
-    ) throws(JoinToken.Refusal) -> Int? {
+    ) throws(JoinToken.ParseError) -> Int? {
         switch kind {
         case 0...3: return (kind < 2 ? 4 : 16) + (kind % 2 == 0 ? 0 : 2)
         case 4:

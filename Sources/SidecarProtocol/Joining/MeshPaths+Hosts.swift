@@ -20,7 +20,7 @@ extension MeshPaths {
     /// The file that lists the hosts that this host's node has seen.
     package var knownHostsFile: String { tombstonesDirectory + "/hosts" }
     /// The file that lists the DHT nodes that have responded to this host.
-    package var tableNodesFile: String { tombstonesDirectory + "/hash-table" }
+    package var dhtNodesFile: String { tombstonesDirectory + "/hash-table" }
     /// The file with this host's zone, as determined by its labels.
     package var zoneFile: String { tombstonesDirectory + "/zone" }
     /// The Unix socket through which sidecars receive connections that arrived at the node's port.

@@ -4,7 +4,7 @@ import Identity
 import Primitives
 
 /// The expiry time of an invitation, measured on the monotonic clock or, after a reboot, on the wall clock.
-package struct InvitationEnd: Hashable, Sendable {
+package struct InvitationExpiry: Hashable, Sendable {
     private let boot: String
     private let monotonic: MonotonicTime
     private let wall: WallTime
@@ -44,9 +44,9 @@ package struct InvitationEnd: Hashable, Sendable {
 
 package struct SavedInvitation: Hashable, Sendable {
     package let secret: InvitationSecret
-    package let end: InvitationEnd
+    package let end: InvitationExpiry
 
-    package init(_ secret: InvitationSecret, until end: InvitationEnd) {
+    package init(_ secret: InvitationSecret, until end: InvitationExpiry) {
         self.secret = secret
         self.end = end
     }
@@ -57,13 +57,13 @@ package struct SavedInvitation: Hashable, Sendable {
         ]).encoded()
     }
 
-    package static func list(_ bytes: [UInt8]) throws(CBORError) -> [SavedInvitation] {
+    package static func decodeList(_ bytes: [UInt8]) throws(CBORError) -> [SavedInvitation] {
         let (schema, file) = try CBORFields.message(bytes, of: "invitations")
         try file.require(schema == 1)
         return try file.array(0, atMost: Limits.invitationsMaximum).map { (item) throws(CBORError) in
             let fields = try CBORFields(array: item, of: "invitation")
             return try SavedInvitation(
-                fields.bytes(0, as: InvitationSecret.init), until: InvitationEnd(fields.item(1)))
+                fields.bytes(0, as: InvitationSecret.init), until: InvitationExpiry(fields.item(1)))
         }
     }
 }

@@ -47,17 +47,17 @@ extension DiscoveryKey {
     /// it nor link the keys of two days.
     ///
     /// - Parameter day: the number of days since 1970, in UTC.
-    package func meetingPlace(on day: Int64) -> [UInt8] {
+    package func rendezvousKey(on day: Int64) -> [UInt8] {
         let number = (0..<8).map { UInt8(truncatingIfNeeded: day >> (56 - 8 * $0)) }
         return Array(
             BLAKE2b.hash(Array("mesh/1 meeting place of a day".utf8) + number, key: bytes).prefix(20))
     }
 
     /// Returns today's DHT key and that of the nearer adjacent day, because clocks may be wrong.
-    package func meetingPlaces(at now: WallTime) -> (today: [UInt8], other: [UInt8]) {
+    package func rendezvousKeys(at now: WallTime) -> (today: [UInt8], other: [UInt8]) {
         let halves = now.seconds / (12 * 60 * 60)
         let day = halves / 2
-        return (meetingPlace(on: day), meetingPlace(on: halves % 2 == 0 ? day - 1 : day + 1))
+        return (rendezvousKey(on: day), rendezvousKey(on: halves % 2 == 0 ? day - 1 : day + 1))
     }
 }
 

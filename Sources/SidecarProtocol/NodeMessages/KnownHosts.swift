@@ -13,7 +13,7 @@ package struct KnownHosts: Sendable {
     /// Records that a host is connected or has announced its addresses.
     ///
     /// - Returns: whether anything other than the last-seen time has changed.
-    package mutating func saw(_ seen: KnownHost) -> Bool {
+    package mutating func recordSighting(_ seen: KnownHost) -> Bool {
         guard var known = hosts[seen.name], known.issuerKeyID == seen.issuerKeyID else {
             if hosts.count >= Limits.registeredHostsMaximum { forgetOldest() }
             hosts[seen.name] = seen
@@ -39,14 +39,16 @@ package struct KnownHosts: Sendable {
         return known != before
     }
 
-    package mutating func note(_ time: WallTime, of name: String, issuerKeyID: [UInt8], at now: WallTime) {
+    package mutating func recordClock(
+        _ time: WallTime, of name: String, issuerKeyID: [UInt8], at now: WallTime
+    ) {
         guard hosts[name]?.issuerKeyID == issuerKeyID else { return }
         let ahead = time.milliseconds &- now.milliseconds
         hosts[name]?.clockAhead = ahead.magnitude < 2_000 ? 0 : (ahead &+ ahead.signum() * 500) / 1_000
     }
 
     /// Removes the hosts whose issuers have these key IDs. Returns whether any was removed.
-    package mutating func forget(issuers keyIDs: Set<[UInt8]>) -> Bool {
+    package mutating func removeHosts(issuers keyIDs: Set<[UInt8]>) -> Bool {
         let count = hosts.count
         hosts = hosts.filter { !keyIDs.contains($0.value.issuerKeyID) }
         return hosts.count < count

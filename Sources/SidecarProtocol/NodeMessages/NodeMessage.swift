@@ -33,7 +33,7 @@ package enum ClientMessage: Hashable, Sendable {
     /// Requests the list of known hosts, for `mesh hosts`.
     case hosts
     /// Forwards a callback request to a callee that can't be connected to directly.
-    case call(CallRoute)
+    case call(RoutedCallbackRequest)
     /// From the runner: the zone named by this host's labels, or nil if they name none.
     case zone(Zone?)
     /// Registers a guest token's secret, for `mesh invite --guests`. The reply is `status` or `refused`.
@@ -60,7 +60,7 @@ package enum NodeMessage: Hashable, Sendable {
     /// To sidecars: the node's endpoints and the relays through which other hosts reach them, and the host's zone. Empty lists
     /// withdraw the earlier ones.
     case reachable([Endpoint], relays: [Endpoint] = [], zone: Zone? = nil)
-    case reach(ReachMessage)
+    case reach(ReachabilityMessage)
     /// Between nodes: asks the receiver to test whether it can connect to this port at the sender's source address.
     case probe(port: UInt16)
     /// The result of a `probe`. `seenAt` may give the endpoint at which the requesting host is seen.
@@ -148,7 +148,7 @@ package struct NodeStatus: Hashable, Sendable {
 
 extension NodeStatus {
     /// The optional reachability fields of the encoded status. Empty if none of them is set.
-    fileprivate var reach: [CBOR] {
+    fileprivate var reachabilityFields: [CBOR] {
         guard
             isReachable != nil || !relays.isEmpty || relayed > 0 || seenAt != nil || internet != nil
                 || !unlinked.isEmpty
@@ -211,7 +211,7 @@ extension ClientMessage {
             let life = min(try fields.unsigned(1, "life"), Limits.invitationLife.milliseconds)
             self = .invite(secret, for: .milliseconds(life))
         case 33: self = .hosts
-        case 34: self = .call(try CallRoute(fields))
+        case 34: self = .call(try RoutedCallbackRequest(fields))
         case 35: self = .zone(Zone(try fields.text(0, "zone", maximum: Limits.zoneBytesMaximum)))
         case 36:
             self = try .inviteGuests(
@@ -261,7 +261,7 @@ extension NodeMessage {
                         status.registrations, status.subscriptions, status.announcements,
                         status.tombstones, status.certificates, status.neighbours,
                     ].map { .unsigned($0) } + [.text(status.configurationProblem)]
-                    + status.reach
+                    + status.reachabilityFields
             case .policy(let message): [.unsigned(6), message.item]
             case .hosts(let hosts): [.unsigned(32), .array(hosts.map(\.item))]
             case .reachable(let endpoints, let relays, let zone):
@@ -323,8 +323,8 @@ extension NodeMessage {
             status.unlinked = names.compactMap(\.asText).filter { WorkloadName.isDNSLabel($0) }
             self = .status(status)
         case 6: self = .policy(try PolicyMessage(try fields.item(0, "policy message")))
-        case 32...37: self = try NodeMessage.ofHosts(kind, fields)
-        case ReachMessage.kinds: self = .reach(try ReachMessage(kind, fields))
+        case 32...37: self = try NodeMessage.decodeHostMessage(kind, fields)
+        case ReachabilityMessage.kinds: self = .reach(try ReachabilityMessage(kind, fields))
         case GuestMessage.kinds: self = .guest(try GuestMessage(kind, fields))
         case 48: self = .overlay(try OverlayMessage(fields.elements))
         case 50:
@@ -339,7 +339,9 @@ extension NodeMessage {
         }
     }
 
-    private static func ofHosts(_ kind: UInt64, _ fields: CBORFields) throws(CBORError) -> NodeMessage {
+    private static func decodeHostMessage(_ kind: UInt64, _ fields: CBORFields) throws(CBORError)
+        -> NodeMessage
+    {
         switch kind {
         case 32:
             return .hosts(

@@ -7,8 +7,8 @@
 import Identity
 import Primitives
 
-package struct SavedMemory: Hashable, Sendable {
-    package struct Left: Hashable, Sendable {
+package struct SavedInstanceRecord: Hashable, Sendable {
+    package struct SavedTombstone: Hashable, Sendable {
         package var bytes: [UInt8]
         package var leaf: [UInt8]
         package var issuer: [UInt8]
@@ -17,17 +17,17 @@ package struct SavedMemory: Hashable, Sendable {
     package var instance: InstanceID
     package var incarnation: UInt64
     package var until: WallTime
-    package var tombstone: Left?
+    package var tombstone: SavedTombstone?
 
-    package init(_ instance: InstanceID, _ memory: AnnouncementStore.Memory, at now: Now) {
+    package init(_ instance: InstanceID, _ memory: AnnouncementStore.InstanceRecord, at now: Now) {
         self.instance = instance
         incarnation = memory.incarnation
         until = now.wall + (memory.until > now.monotonic ? memory.until - now.monotonic : .seconds(0))
-        tombstone = memory.tombstone.map { Left(bytes: $0.bytes, leaf: $0.leaf, issuer: $0.issuer) }
+        tombstone = memory.tombstone.map { SavedTombstone(bytes: $0.bytes, leaf: $0.leaf, issuer: $0.issuer) }
     }
 }
 
-extension SavedMemory {
+extension SavedInstanceRecord {
     package func encoded() -> [UInt8] {
         let left = tombstone.map { [$0.bytes, $0.leaf, $0.issuer] } ?? []
         let body = CBOR.array(
@@ -40,15 +40,17 @@ extension SavedMemory {
     }
 
     /// Returns the records that can be decoded, and whether they make up the whole file. A crash may have truncated the last record.
-    package static func list(_ bytes: [UInt8]) throws(CBORError) -> (memories: [SavedMemory], isWhole: Bool) {
-        guard (bytes.first ?? 0) < 0x80 else { return (try former(bytes), true) }
-        var memories: [SavedMemory] = []
+    package static func decodeList(_ bytes: [UInt8]) throws(CBORError) -> (
+        memories: [SavedInstanceRecord], isWhole: Bool
+    ) {
+        guard (bytes.first ?? 0) < 0x80 else { return (try decodeLegacyFormat(bytes), true) }
+        var memories: [SavedInstanceRecord] = []
         var start = 0
         while start + 4 <= bytes.count {
             let count = bytes[start..<start + 4].reduce(0) { $0 << 8 | Int($1) }
             let end = start + 4 + count
             guard end <= bytes.count, let item = try? CBOR(canonical: Array(bytes[(start + 4)..<end])),
-                let memory = try? SavedMemory(item)
+                let memory = try? SavedInstanceRecord(item)
             else { break }
             memories.append(memory)
             start = end
@@ -56,10 +58,10 @@ extension SavedMemory {
         return (memories, start == bytes.count)
     }
 
-    private static func former(_ bytes: [UInt8]) throws(CBORError) -> [SavedMemory] {
+    private static func decodeLegacyFormat(_ bytes: [UInt8]) throws(CBORError) -> [SavedInstanceRecord] {
         let (version, fields) = try CBORFields.message(bytes, of: "version")
         try fields.require(version == 1)
-        return try fields.elements.map(SavedMemory.init)
+        return try fields.elements.map(SavedInstanceRecord.init)
     }
 
     private init(_ item: CBOR) throws(CBORError) {
@@ -69,7 +71,7 @@ extension SavedMemory {
         until = try fields.wallTime(2)
         guard fields.has(3) else { return }
         try fields.require(fields.count == 6)
-        tombstone = try Left(
+        tombstone = try SavedTombstone(
             bytes: fields.bytes(3, "tombstone"), leaf: fields.bytes(4, "tombstone"),
             issuer: fields.bytes(5, "tombstone"))
     }

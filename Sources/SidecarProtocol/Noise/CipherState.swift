@@ -51,8 +51,8 @@ package struct CipherState {
     /// Noise's EncryptWithAd. Returns the plaintext unchanged if there is no key.
     package mutating func encrypt(associatedData: [UInt8], plaintext: [UInt8]) throws(NoiseError) -> [UInt8] {
         guard let cipher else { return plaintext }
-        try checkRoom()
-        defer { count(plaintext.count) }
+        try checkUsageLimit()
+        defer { recordMessage(plaintext.count) }
         return cipher.seal(nonce: nonce, associatedData: associatedData, plaintext: plaintext)
     }
 
@@ -60,11 +60,11 @@ package struct CipherState {
     package mutating func decrypt(associatedData: [UInt8], ciphertext: [UInt8]) throws(NoiseError) -> [UInt8]
     {
         guard let cipher else { return ciphertext }
-        try checkRoom()
+        try checkUsageLimit()
         do {
             let plaintext = try cipher.open(
                 nonce: nonce, associatedData: associatedData, ciphertext: ciphertext)
-            count(plaintext.count)
+            recordMessage(plaintext.count)
             return plaintext
         } catch { throw NoiseError(error) }
     }
@@ -84,21 +84,23 @@ package struct CipherState {
 
     /// Returns the state of the same direction for another cipher, with a separately derived key. `hash` binds that key to the
     /// handshake.
-    func changed(to other: NoiseCipher, hash: [UInt8]) -> CipherState {
+    func switchingCipher(to other: NoiseCipher, hash: [UInt8]) -> CipherState {
         let label = Array("mesh/1 records \(other.rawValue)".utf8) + hash
         return CipherState(key: cipher?.derivedKey(label), cipher: other)
     }
 
     /// Returns whether the key has reached either usage limit. The block limit applies only to AES-GCM.
-    func hasMet(records: UInt64, aesBlocks: UInt64) -> Bool {
+    func hasReachedLimit(records: UInt64, aesBlocks: UInt64) -> Bool {
         nonce >= records || kind == .aesGCM && blockCount >= aesBlocks
     }
 
-    private func checkRoom() throws(NoiseError) {
-        guard !hasMet(records: .max, aesBlocks: Limits.aesBlocksMaximum) else { throw .nonceExhausted }
+    private func checkUsageLimit() throws(NoiseError) {
+        guard !hasReachedLimit(records: .max, aesBlocks: Limits.aesBlocksMaximum) else {
+            throw .nonceExhausted
+        }
     }
 
-    private mutating func count(_ byteCount: Int) {
+    private mutating func recordMessage(_ byteCount: Int) {
         nonce += 1
         blockCount &+= UInt64((byteCount + 15) / 16 + 1)
     }
@@ -115,10 +117,10 @@ extension CipherState {
         payload: UnsafeRawBufferPointer, into out: UnsafeMutableRawBufferPointer
     ) throws(NoiseError) {
         guard let cipher else { throw .outOfTurn }
-        try checkRoom()
+        try checkUsageLimit()
         cipher.seal(
             nonce: nonce, associatedData: associatedData, header: header, payload: payload, into: out)
-        count(header.count + payload.count)
+        recordMessage(header.count + payload.count)
     }
 
     /// Noise's DecryptWithAd, which writes `ciphertext.count - 16` bytes to `out`. Decrypts in place if both buffers start at the
@@ -128,11 +130,11 @@ extension CipherState {
         into out: UnsafeMutableRawBufferPointer
     ) throws(NoiseError) {
         guard let cipher else { throw .outOfTurn }
-        try checkRoom()
+        try checkUsageLimit()
         do {
             try cipher.open(
                 nonce: nonce, associatedData: associatedData, ciphertext: ciphertext, into: out)
         } catch { throw NoiseError(error) }
-        count(ciphertext.count - AEAD.tagByteCount)
+        recordMessage(ciphertext.count - AEAD.tagByteCount)
     }
 }

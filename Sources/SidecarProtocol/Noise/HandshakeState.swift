@@ -129,11 +129,11 @@ package struct NoiseTransport {
     }
 
     /// Returns a transport whose records use `cipher`, deriving new keys if it differs from the handshake's cipher.
-    package consuming func changed(to cipher: NoiseCipher) -> NoiseTransport {
+    package consuming func switchingCipher(to cipher: NoiseCipher) -> NoiseTransport {
         guard cipher != send.kind else { return self }
         return NoiseTransport(
-            send: send.changed(to: cipher, hash: handshakeHash),
-            receive: receive.changed(to: cipher, hash: handshakeHash), handshakeHash: handshakeHash)
+            send: send.switchingCipher(to: cipher, hash: handshakeHash),
+            receive: receive.switchingCipher(to: cipher, hash: handshakeHash), handshakeHash: handshakeHash)
     }
 }
 

@@ -29,7 +29,7 @@ struct SymmetricState {
     mutating func mixKey(_ input: UnsafeRawBufferPointer) {
         let outputs = hash.hkdf(chainingKey: chainingKey, input: input, outputCount: 2)
         chainingKey = outputs[0]
-        cipherState = state(outputs[1])
+        cipherState = makeCipherState(outputs[1])
     }
 
     mutating func mixHash(_ bytes: [UInt8]) {
@@ -42,7 +42,7 @@ struct SymmetricState {
         }
         chainingKey = outputs[0]
         mixHash(outputs[1].withUnsafeBytes { Array($0) })
-        cipherState = state(outputs[2])
+        cipherState = makeCipherState(outputs[2])
     }
 
     mutating func encryptAndHash(_ plaintext: [UInt8]) throws(NoiseError) -> [UInt8] {
@@ -60,10 +60,10 @@ struct SymmetricState {
     /// Noise's Split: returns the initiator's sending state, followed by the responder's.
     func split() -> (CipherState, CipherState) {
         let outputs = hash.hkdf(chainingKey: chainingKey, input: .empty, outputCount: 2)
-        return (state(outputs[0]), state(outputs[1]))
+        return (makeCipherState(outputs[0]), makeCipherState(outputs[1]))
     }
 
-    private func state(_ output: SecretBytes) -> CipherState {
+    private func makeCipherState(_ output: SecretBytes) -> CipherState {
         CipherState(key: SymmetricState.truncated(output), cipher: cipher)
     }
 

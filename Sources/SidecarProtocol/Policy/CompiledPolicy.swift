@@ -71,42 +71,42 @@ package struct CompiledPolicy: Sendable {
     }
 
     /// Returns the policy's verdict on a flow, regardless of whether the policy is enforced or only audited.
-    package func verdict(_ question: PolicyQuestion, at time: PolicyTime) -> PolicyVerdict {
+    package func verdict(_ question: PolicyQuery, at time: PolicyTime) -> PolicyVerdict {
         for subject in [question.from, question.to] + question.beside.flatMap({ [$0.from, $0.to] }) {
             if let refusal = refusal(of: subject, at: time) { return refusal }
         }
-        if let rule = first(of: denies, channelDenies, question, .deny, time) {
-            return PolicyVerdict(isAllowed: false, rule: name(rule), reason: .policy)
+        if let rule = firstMatchingRule(of: denies, channelDenies, question, .deny, time) {
+            return PolicyVerdict(isAllowed: false, rule: ruleLabel(rule), reason: .policy)
         }
         if question.isInspected == false, let rule = firstRequestRule(.deny, question, time) {
             return PolicyVerdict(
-                isAllowed: false, rule: name(rule + ", at a port that is not http"), reason: .policy)
+                isAllowed: false, rule: ruleLabel(rule + ", at a port that is not http"), reason: .policy)
         }
         if let rule = allowingRule(question, time)
             ?? (question.isInspected == false ? nil : firstRequestRule(.allow, question, time))
         {
-            return PolicyVerdict(isAllowed: true, rule: name(rule), reason: .finished)
+            return PolicyVerdict(isAllowed: true, rule: ruleLabel(rule), reason: .finished)
         }
         switch document.unmatched {
-        case .deny: return PolicyVerdict(isAllowed: false, rule: name(Remedy.unmatched), reason: .policy)
+        case .deny: return PolicyVerdict(isAllowed: false, rule: ruleLabel(Remedy.unmatched), reason: .policy)
         case .configs: return PolicyVerdict(isAllowed: true, rule: nil, reason: .finished)
         }
     }
 
     /// Returns the first rule that allows the whole flow, as opposed to only some of its requests.
-    private func allowingRule(_ question: PolicyQuestion, _ time: PolicyTime) -> String? {
-        var allowing: PolicyQuestion = question
+    private func allowingRule(_ question: PolicyQuery, _ time: PolicyTime) -> String? {
+        var allowing: PolicyQuery = question
         allowing.beside.removeAll { !$0.mayAllow }
-        return first(of: allows, channelAllows, allowing, .allow, time)
+        return firstMatchingRule(of: allows, channelAllows, allowing, .allow, time)
     }
 
-    private func firstRequestRule(_ action: PolicyRule.Action, _ question: PolicyQuestion, _ time: PolicyTime)
+    private func firstRequestRule(_ action: PolicyRule.Action, _ question: PolicyQuery, _ time: PolicyTime)
         -> String?
     {
         let index: PolicyIndex = action == .allow ? requestAllows : requestDenies
         guard !index.isEmpty else { return nil }
-        return question.names(for: action).compactMap {
-            index.first($0, in: document.requestRules) { $0.holds(for: action, at: time) }
+        return question.matchableQueries(for: action).compactMap {
+            index.first($0, in: document.requestRules) { $0.applies(for: action, at: time) }
         }
         .first.map { document.requestRules[$0].location($0) }
     }
@@ -114,20 +114,20 @@ package struct CompiledPolicy: Sendable {
     /// Returns the restrictions on the HTTP requests of an allowed flow, or nil if there are none.
     ///
     /// - Parameter needsRule: false for an alternative description of the flow, which is restricted only if a request rule mentions it.
-    package func requestRestriction(_ question: PolicyQuestion, at time: PolicyTime, needsRule: Bool = true)
+    package func requestRestriction(_ question: PolicyQuery, at time: PolicyTime, needsRule: Bool = true)
         -> RequestRestriction?
     {
         var restriction = RequestRestriction(isEnforced: document.mode == .enforce)
         var allowed: [RequestRule] = []
         for (index, rule) in document.requestRules.enumerated()
-        where rule.window.holds(for: rule.action, at: time)
-            && question.names(for: rule.action).contains(where: rule.concerns)
+        where rule.window.applies(for: rule.action, at: time)
+            && question.matchableQueries(for: rule.action).contains(where: rule.matchesIgnoringTime)
         {
             switch rule.action {
             case .allow: allowed += rule.requests ?? []
             case .deny:
                 restriction.denied.append(
-                    .init(name: name(rule.location(index)), requests: rule.requests ?? []))
+                    .init(name: ruleLabel(rule.location(index)), requests: rule.requests ?? []))
             }
         }
         // Under `unmatched: deny`, restrict the flow to the allowed requests. In audit mode this is skipped if no rule allows
@@ -135,24 +135,24 @@ package struct CompiledPolicy: Sendable {
         if document.unmatched == .deny, needsRule && restriction.isEnforced || !allowed.isEmpty,
             allowingRule(question, time) == nil
         {
-            restriction.allowed = .init(name: name(Remedy.unmatchedRequest), requests: allowed)
+            restriction.allowed = .init(name: ruleLabel(Remedy.unmatchedRequest), requests: allowed)
         }
         return restriction.denied.isEmpty && restriction.allowed == nil ? nil : restriction
     }
 
     /// Returns the first matching rule, as it appears in records. Flow rules for port 6379 also apply to channels.
-    private func first(
-        of rules: PolicyIndex, _ channelRules: PolicyIndex, _ question: PolicyQuestion,
+    private func firstMatchingRule(
+        of rules: PolicyIndex, _ channelRules: PolicyIndex, _ question: PolicyQuery,
         _ action: PolicyRule.Action, _ time: PolicyTime
     ) -> String? {
         func isOpen(_ window: PolicyRule.Window) -> Bool {
-            window.holds(for: action, at: time)
+            window.applies(for: action, at: time)
         }
         if let index = rules.first(question, in: document.rules, holdsAt: isOpen) {
             return document.rules[index].location(index)
         }
         for other in question.beside {
-            if let rule = first(of: rules, channelRules, other, action, time) { return rule }
+            if let rule = firstMatchingRule(of: rules, channelRules, other, action, time) { return rule }
         }
         guard question.channel != nil, !channelRules.isEmpty else { return nil }
         return channelRules.first(question, in: document.channelRules, holdsAt: isOpen)
@@ -165,13 +165,15 @@ package struct CompiledPolicy: Sendable {
             let revocation = document.revocations[index]
             return PolicyVerdict(
                 isAllowed: false,
-                rule: name("revocations[\(index)] \(revocation.subject)\(tail(revocation.reason))"),
+                rule: ruleLabel(
+                    "revocations[\(index)] \(revocation.subject)\(reasonSuffix(revocation.reason))"),
                 reason: .revocation)
         }
         if let index = lock(of: subject.workload, at: time) {
             let lock = document.locks[index]
             return PolicyVerdict(
-                isAllowed: false, rule: name("locks[\(index)] \(lock.pattern)\(tail(lock.reason))"),
+                isAllowed: false,
+                rule: ruleLabel("locks[\(index)] \(lock.pattern)\(reasonSuffix(lock.reason))"),
                 reason: .lock)
         }
         return nil
@@ -206,23 +208,23 @@ package struct CompiledPolicy: Sendable {
         return nil
     }
 
-    private func name(_ text: String) -> String { "policy \(head.epoch) \(text)" }
+    private func ruleLabel(_ text: String) -> String { "policy \(head.epoch) \(text)" }
 
-    private func tail(_ reason: String) -> String { reason.isEmpty ? "" : ": \(reason)" }
+    private func reasonSuffix(_ reason: String) -> String { reason.isEmpty ? "" : ": \(reason)" }
 
     /// Returns the next time after `time` at which a rule's window opens or closes or a lock expires, or nil if there is none.
-    package func boundary(after time: WallTime) -> WallTime? { boundaries.next(after: time) }
+    package func nextTimeBoundary(after time: WallTime) -> WallTime? { boundaries.next(after: time) }
 }
 
-extension PolicyQuestion {
+extension PolicyQuery {
     /// Returns this query and those of its alternative descriptions that a rule with this action can match.
-    fileprivate func names(for action: PolicyRule.Action) -> [PolicyQuestion] {
+    fileprivate func matchableQueries(for action: PolicyRule.Action) -> [PolicyQuery] {
         [self] + beside.filter { $0.mayAllow || action == .deny }
     }
 }
 
 extension PolicyRule.Window {
-    fileprivate func holds(for action: PolicyRule.Action, at time: PolicyTime) -> Bool {
+    fileprivate func applies(for action: PolicyRule.Action, at time: PolicyTime) -> Bool {
         action == .allow
             ? contains(time.clock) && contains(time.steady) : contains(time.clock) || contains(time.steady)
     }

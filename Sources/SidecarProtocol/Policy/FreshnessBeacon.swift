@@ -54,7 +54,7 @@ package struct FreshnessBeacon: Hashable, Sendable {
 }
 
 /// Tracks the freshness beacons that are valid under the current policy.
-package struct Freshness: Sendable {
+package struct BeaconFreshness: Sendable {
     /// The latest issue time seen for each key, so that a replayed beacon has no effect.
     private var newest: [[UInt8]: WallTime] = [:]
     /// The time until which the policy counts as fresh. Nil before the first beacon or grace period.
@@ -65,7 +65,7 @@ package struct Freshness: Sendable {
     package init() {}
 
     /// Verifies and records a beacon. Returns whether it extends `until`.
-    package mutating func take(
+    package mutating func accept(
         _ bytes: [UInt8], for policy: PolicyDocument, at now: Now
     ) throws(PolicyError) -> Bool {
         let beacon = try FreshnessBeacon(canonical: bytes)
@@ -93,12 +93,12 @@ package struct Freshness: Sendable {
     }
 
     /// Starts a grace period of one lease, for when a policy that requires beacons replaces one that didn't.
-    package mutating func begin(at now: MonotonicTime) {
+    package mutating func startGracePeriod(at now: MonotonicTime) {
         if until == nil { until = now + Limits.lease }
     }
 
     /// Discards the state of keys that the policy no longer lists, including a current beacon signed with such a key.
-    package mutating func keep(only keys: [SigningPublicKey]) {
+    package mutating func retainKeys(only keys: [SigningPublicKey]) {
         let kept = Set(keys.map(\.keyID))
         newest = newest.filter { kept.contains($0.key) }
         if let beacon, let known = try? FreshnessBeacon(canonical: beacon), !kept.contains(known.keyID) {

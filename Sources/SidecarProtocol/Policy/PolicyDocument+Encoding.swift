@@ -74,7 +74,7 @@ extension PolicyDocument {
             self.requestRules.append(try PolicyRule(canonical: bytes, kind: .requests))
         }
         do { try readLists(read.known) } catch { throw PolicyError(error) }
-        if let field = impossibleField { throw .invalid(field: field) }
+        if let field = firstInvalidField { throw .invalid(field: field) }
         // Reject non-canonical encodings, such as an explicit empty list, because each value must have exactly one.
         guard self.body() == body else { throw .invalid(field: "encoding") }
     }
@@ -112,7 +112,7 @@ extension PolicyDocument {
     }
 
     /// The name of the first field that is invalid or exceeds its limit, or nil if there is none.
-    var impossibleField: String? {
+    var firstInvalidField: String? {
         if epoch == 0 || epoch == .max { return "epoch" }
         if !(0...Int64(WallTime.millisecondsMaximum)).contains(issuedAt.milliseconds) { return "issue time" }
         if rules.count > Limits.policyRulesMaximum { return "number of rules" }
@@ -126,21 +126,21 @@ extension PolicyDocument {
         if freshnessKeys.count > Limits.policyFreshnessKeysMaximum { return "number of freshness keys" }
         if settles.count > Limits.policySettlesMaximum { return "number of settled heads" }
         if settles.contains(where: { $0.epoch >= epoch }) { return "settled heads" }
-        if let field = allRules.lazy.compactMap(\.impossibleField).first {
+        if let field = allRules.lazy.compactMap(\.firstInvalidField).first {
             return "rule's \(field)"
         }
-        if !revocations.allSatisfy(\.isPossible) { return "revocations" }
-        if !locks.allSatisfy(\.isPossible) { return "locks" }
+        if !revocations.allSatisfy(\.isValid) { return "revocations" }
+        if !locks.allSatisfy(\.isValid) { return "locks" }
         if splits.count > Limits.policySplitsMaximum { return "number of splits" }
-        if !splits.allSatisfy(\.isPossible) || Set(splits.map(\.workload)).count < splits.count {
+        if !splits.allSatisfy(\.isValid) || Set(splits.map(\.workload)).count < splits.count {
             return "splits"
         }
-        if indexEntries > Limits.policyIndexEntriesMaximum { return "number of patterns and ports" }
+        if indexEntryCount > Limits.policyIndexEntriesMaximum { return "number of patterns and ports" }
         return nil
     }
 
     /// An upper bound on the entries in the rules' index.
-    private var indexEntries: Int {
+    private var indexEntryCount: Int {
         allRules.reduce(0) { sum, rule in
             sum + rule.from.patterns.count * rule.to.patterns.count * max(1, rule.ports?.count ?? 1)
         }
@@ -173,7 +173,7 @@ extension PolicyRevocation {
         reason = try fields.text(2)
     }
 
-    fileprivate var isPossible: Bool {
+    fileprivate var isValid: Bool {
         if case .issuer(let keyID) = subject, keyID.count != 16 { return false }
         return reason.utf8.count <= Limits.policyReasonBytesMaximum
     }
@@ -199,7 +199,7 @@ extension PolicyLock {
         reason = try fields.text(2)
     }
 
-    fileprivate var isPossible: Bool {
+    fileprivate var isValid: Bool {
         reason.utf8.count <= Limits.policyReasonBytesMaximum
             && (0...Int64(WallTime.millisecondsMaximum)).contains(until.milliseconds)
     }

@@ -8,7 +8,7 @@
 //   data, the next peer is tried. A policy that was rejected for its contents isn't requested again.
 //
 //   If parsing a large policy must not block other work (`readsAside`), its bytes are handed to the caller, which
-//   returns the result through `read`. The transfer remains active until then.
+//   returns the result through `finishParsing`. The transfer remains active until then.
 //
 //   Both sidecars (whose peers are their sessions and their node) and nodes (whose peers are their clients and
 //   other nodes) use this type.
@@ -19,7 +19,7 @@ import Primitives
 package struct PolicyExchange<Peer: Hashable & Sendable>: Sendable {
     package enum Event: Sendable {
         case send(Peer, PolicyMessage)
-        /// Parse these bytes off the event loop, and pass the result to `read`.
+        /// Parse these bytes off the event loop, and pass the result to `finishParsing`.
         case toBeRead([UInt8], as: PolicyHead)
         /// This policy is now in force. The caller must persist it and report it to all peers. The store may hold other policies
         /// beside it.
@@ -44,7 +44,7 @@ package struct PolicyExchange<Peer: Hashable & Sendable>: Sendable {
     }
 
     package private(set) var store: PolicyStore
-    package private(set) var freshness = Freshness()
+    package private(set) var freshness = BeaconFreshness()
     private let readsAside: Bool
     private var transfer: Transfer?
     /// The needed policy heads and the peers that have them, in the order in which they were reported.
@@ -70,7 +70,7 @@ package struct PolicyExchange<Peer: Hashable & Sendable>: Sendable {
 
     package var isFetching: Bool { transfer != nil }
 
-    package var isReading: Bool { transfer?.isBeingRead == true }
+    package var isParsing: Bool { transfer?.isBeingRead == true }
 
     package var nextDeadline: MonotonicTime? {
         transfer.flatMap { $0.isBeingRead ? nil : min($0.answerDue, $0.end) }
@@ -88,17 +88,17 @@ extension PolicyExchange {
         bundle: TrustBundle, at now: Now
     ) -> [Event] {
         switch message {
-        case .head(let head): heard(head, from: peer, at: now.monotonic)
+        case .head(let head): handleHead(head, from: peer, at: now.monotonic)
         case .request(let head, let offset):
-            answer(head, from: Int(offset), partBytes: partBytes).map { .send(peer, $0) }
-        case .part(let part): take(part, from: peer, bundle: bundle, at: now)
-        case .beacon(let bytes): take(beacon: bytes, from: peer, at: now)
+            responseMessages(head, from: Int(offset), partBytes: partBytes).map { .send(peer, $0) }
+        case .part(let part): receive(part, from: peer, bundle: bundle, at: now)
+        case .beacon(let bytes): receive(beacon: bytes, from: peer, at: now)
         case .unknown: []
         }
     }
 
     /// Records that `peer` has the policy identified by `head`, and starts fetching it if it is needed.
-    package mutating func heard(
+    package mutating func handleHead(
         _ head: PolicyHead, from peer: Peer, at now: MonotonicTime
     ) -> [Event] {
         // Drop only the peer's offers of lower epochs, because a peer may hold several policies and reports the highest first.
@@ -106,12 +106,12 @@ extension PolicyExchange {
             offers.removeAll { $0.peer == peer && $0.head.epoch < head.epoch }
         }
         if let transfer, transfer.peer == peer, !transfer.isBeingRead, head.epoch > transfer.head.epoch,
-            !store.heads.contains(head) || !store.wants(transfer.head)
+            !store.heads.contains(head) || !store.needsPolicy(transfer.head)
         {
             self.transfer = nil
         }
-        guard store.wants(head), !refused.contains(head) else {
-            pass(head, of: peer)
+        guard store.needsPolicy(head), !refused.contains(head) else {
+            recordSkippedOffer(head, of: peer)
             return fetchNext(at: now)
         }
         if !offers.contains(where: { $0.peer == peer && $0.head == head }) { offers.append((peer, head)) }
@@ -119,7 +119,7 @@ extension PolicyExchange {
     }
 
     /// Verifies and adopts a complete policy that needs no transfer, such as one loaded from disk.
-    package mutating func take(
+    package mutating func receive(
         _ bytes: [UInt8], from peer: Peer?, bundle: TrustBundle
     ) -> [Event] {
         do {
@@ -127,31 +127,37 @@ extension PolicyExchange {
         } catch { return [.refused(error, from: peer)] }
     }
 
-    package mutating func recall(replaced bytes: [UInt8], bundle: TrustBundle) {
-        if let policy = try? SignedPolicy(canonical: bytes) { store.recall(replaced: policy, bundle: bundle) }
+    package mutating func restore(replaced bytes: [UInt8], bundle: TrustBundle) {
+        if let policy = try? SignedPolicy(canonical: bytes) {
+            store.restore(replaced: policy, bundle: bundle)
+        }
     }
 
-    package mutating func take(beacon bytes: [UInt8], from peer: Peer?, at now: Now) -> [Event] {
+    package mutating func receive(beacon bytes: [UInt8], from peer: Peer?, at now: Now) -> [Event] {
         if transfer != nil, bytes.count <= Limits.beaconBytesMaximum { earlyBeacon = (bytes, peer) }
-        guard let document = store.leading?.document, !document.freshnessKeys.isEmpty else { return [] }
+        guard let document = store.highestValidPolicy?.document, !document.freshnessKeys.isEmpty else {
+            return []
+        }
         do {
-            return try freshness.take(bytes, for: document, at: now) ? [.beacon(bytes, from: peer)] : []
+            return try freshness.accept(bytes, for: document, at: now) ? [.beacon(bytes, from: peer)] : []
         } catch .repeatedBeacon { return [] } catch { return [.refused(error, from: peer)] }
     }
 
     /// Verifies a beacon that arrived during a transfer. Call this after a policy has arrived, because beacons aren't resent and
     /// the next one takes seconds.
-    package mutating func judgeEarlyBeacon(at now: Now) -> [Event] {
+    package mutating func verifyDeferredBeacon(at now: Now) -> [Event] {
         guard transfer == nil, let beacon = earlyBeacon else { return [] }
         earlyBeacon = nil
-        return take(beacon: beacon.bytes, from: beacon.peer, at: now)
+        return receive(beacon: beacon.bytes, from: beacon.peer, at: now)
     }
 
     /// Starts a grace period of one lease, for when the current policy is the first to require beacons.
-    package mutating func beginFreshness(at now: MonotonicTime) { freshness.begin(at: now) }
+    package mutating func startFreshnessGracePeriod(at now: MonotonicTime) {
+        freshness.startGracePeriod(at: now)
+    }
 
     /// Discards the offers of a disconnected peer. If a policy was being fetched from it, tries the next peer.
-    package mutating func left(_ peer: Peer, at now: MonotonicTime) -> [Event] {
+    package mutating func removePeer(_ peer: Peer, at now: MonotonicTime) -> [Event] {
         offers.removeAll { $0.peer == peer }
         passedOffers.removeAll { $0.peer == peer }
         guard let transfer, transfer.peer == peer, !transfer.isBeingRead else { return [] }
@@ -160,18 +166,18 @@ extension PolicyExchange {
     }
 
     /// Completes a transfer with the result of parsing the bytes from a `toBeRead` event.
-    package mutating func read(
+    package mutating func finishParsing(
         _ result: Result<SignedPolicy, PolicyError>, as head: PolicyHead, bundle: TrustBundle,
         at now: MonotonicTime
     ) -> [Event] {
         guard let transfer, transfer.isBeingRead, transfer.head == head else { return [] }
-        return end(transfer, with: result, at: now, bundle: bundle)
+        return finishTransfer(transfer, with: result, at: now, bundle: bundle)
     }
 
     /// Clears the list of rejected policies after the trusted roots have changed, because one of them may now be valid.
-    package mutating func trustChanged() { refused = [] }
+    package mutating func clearRejectedPolicies() { refused = [] }
 
-    package mutating func deadline(at now: MonotonicTime) -> [Event] {
+    package mutating func handleDeadline(at now: MonotonicTime) -> [Event] {
         guard let transfer, let due = nextDeadline, due <= now else { return [] }
         self.transfer = nil
         // Drop the timed-out peer's offers. If it reports its head again, it is retried after the other peers.
@@ -183,7 +189,7 @@ extension PolicyExchange {
 // MARK: - Fetching
 
 extension PolicyExchange {
-    private mutating func pass(_ head: PolicyHead, of peer: Peer) {
+    private mutating func recordSkippedOffer(_ head: PolicyHead, of peer: Peer) {
         guard head.epoch > 0, !store.heads.contains(head) else { return }
         let others = passedOffers.filter { $0.head != head }
         passedOffers = (others + [(peer, head)]).suffix(Limits.policySettlesMaximum)
@@ -191,7 +197,7 @@ extension PolicyExchange {
 
     private mutating func fetchNext(at now: MonotonicTime) -> [Event] {
         guard transfer == nil else { return [] }
-        offers.removeAll { !store.wants($0.head) || refused.contains($0.head) }
+        offers.removeAll { !store.needsPolicy($0.head) || refused.contains($0.head) }
         guard let newest = offers.map(\.head.epoch).max(),
             let next = offers.first(where: { $0.head.epoch == newest })
         else { return [] }
@@ -201,7 +207,7 @@ extension PolicyExchange {
         return [.send(next.peer, .request(next.head, offset: 0))]
     }
 
-    private mutating func take(
+    private mutating func receive(
         _ part: PolicyPart, from peer: Peer, bundle: TrustBundle, at now: Now
     ) -> [Event] {
         guard let running = transfer, !running.isBeingRead, running.peer == peer, running.head == part.head,
@@ -211,14 +217,14 @@ extension PolicyExchange {
         transfer?.bytes += part.bytes
         transfer?.partsLeft -= 1
         let count = running.bytes.count + part.bytes.count
-        guard count < Int(part.total) else { return complete(at: now.monotonic, bundle: bundle) }
+        guard count < Int(part.total) else { return finishDownload(at: now.monotonic, bundle: bundle) }
         guard running.partsLeft == 1 else { return [] }
         transfer?.partsLeft = Limits.policyPartsOfRequest
         transfer?.answerDue = now.monotonic + Limits.policyRequestDuration
         return [.send(peer, .request(part.head, offset: UInt32(count)))]
     }
 
-    private mutating func complete(at now: MonotonicTime, bundle: TrustBundle) -> [Event] {
+    private mutating func finishDownload(at now: MonotonicTime, bundle: TrustBundle) -> [Event] {
         guard let done = transfer else { return [] }
         guard !readsAside || done.bytes.count <= Limits.policyReadAtOnceBytesMaximum else {
             transfer?.isBeingRead = true
@@ -226,10 +232,10 @@ extension PolicyExchange {
             return [.toBeRead(done.bytes, as: done.head)]
         }
         let result = Result { () throws(PolicyError) in try SignedPolicy(canonical: done.bytes) }
-        return end(done, with: result, at: now, bundle: bundle)
+        return finishTransfer(done, with: result, at: now, bundle: bundle)
     }
 
-    private mutating func end(
+    private mutating func finishTransfer(
         _ done: Transfer, with result: Result<SignedPolicy, PolicyError>, at now: MonotonicTime,
         bundle: TrustBundle
     ) -> [Event] {
@@ -242,7 +248,7 @@ extension PolicyExchange {
             }
             events = adopt(policy, from: done.peer, bundle: bundle)
         } catch {
-            refuse(done.head, for: error)
+            markRejected(done.head, for: error)
             events = [.refused(error, from: done.peer)]
         }
         offers.removeAll { $0.peer == done.peer && $0.head == done.head }
@@ -261,23 +267,23 @@ extension PolicyExchange {
             }
         }
         do {
-            switch try store.take(policy, bundle: bundle) {
+            switch try store.accept(policy, bundle: bundle) {
             case .known: return []
             case .conflict: return [.conflict(policy)]
             case .adopted:
                 refused = []
-                freshness.keep(only: policy.document.freshnessKeys)
+                freshness.retainKeys(only: policy.document.freshnessKeys)
                 return [.adopted(policy)]
             }
         } catch {
-            refuse(policy.head, for: error)
+            markRejected(policy.head, for: error)
             return [.refused(error, from: peer)]
         }
     }
 
     /// Records that the policy with this head was rejected. A `wrongHead` error isn't recorded, because it says nothing about the
     /// real policy with that head.
-    private mutating func refuse(_ head: PolicyHead, for error: PolicyError) {
+    private mutating func markRejected(_ head: PolicyHead, for error: PolicyError) {
         if case .wrongHead = error { return }
         if refused.count >= Limits.policyRefusedMaximum { refused.removeFirst() }
         refused.append(head)
@@ -286,7 +292,7 @@ extension PolicyExchange {
     // MARK: Answering
 
     /// Returns the messages that answer a request for the policy `head`, starting at the byte `offset`.
-    package func answer(_ head: PolicyHead, from offset: Int, partBytes: Int) -> [PolicyMessage] {
+    package func responseMessages(_ head: PolicyHead, from offset: Int, partBytes: Int) -> [PolicyMessage] {
         guard let policy = store.policy(of: head) else {
             // The requested policy has been replaced, so reply with the current heads.
             return store.heads.map { .head($0) }

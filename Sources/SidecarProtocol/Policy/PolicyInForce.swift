@@ -23,9 +23,9 @@ package struct PolicyInForce: Sendable {
     package mutating func replace(with held: [CompiledPolicy]) { policies = held }
 
     /// Whether any policy has rules about individual channels, so that the channels of one flow may get different verdicts.
-    package var namesChannels: Bool { policies.contains { !$0.document.channelRules.isEmpty } }
+    package var hasChannelRules: Bool { policies.contains { !$0.document.channelRules.isEmpty } }
 
-    package var asksForBeacons: Bool {
+    package var requiresBeacons: Bool {
         policies.contains { !$0.document.freshnessKeys.isEmpty && $0.document.mode == .enforce }
     }
 
@@ -35,7 +35,7 @@ package struct PolicyInForce: Sendable {
 
     /// Returns the strictest verdict of the enforced policies, including the freshness check, and any denial by a policy in audit mode.
     func verdict(
-        _ question: PolicyQuestion, at now: Now
+        _ question: PolicyQuery, at now: Now
     ) -> (verdict: PolicyVerdict, audited: PolicyVerdict?) {
         let time = time(at: now)
         var allowed = PolicyVerdict(isAllowed: true, rule: nil, reason: .finished)
@@ -53,13 +53,13 @@ package struct PolicyInForce: Sendable {
     }
 
     private func verdict(
-        of policy: CompiledPolicy, _ question: PolicyQuestion, _ time: PolicyTime, _ now: Now
+        of policy: CompiledPolicy, _ question: PolicyQuery, _ time: PolicyTime, _ now: Now
     ) -> PolicyVerdict {
         let verdict = policy.verdict(question, at: time)
-        return verdict.isAllowed ? staleness(of: policy, now) ?? verdict : verdict
+        return verdict.isAllowed ? freshnessDenial(of: policy, now) ?? verdict : verdict
     }
 
-    private func staleness(of policy: CompiledPolicy, _ now: Now) -> PolicyVerdict? {
+    private func freshnessDenial(of policy: CompiledPolicy, _ now: Now) -> PolicyVerdict? {
         if policy.document.freshnessKeys.isEmpty { return nil }
         if let freshUntil, now.monotonic < freshUntil { return nil }
         return PolicyVerdict(
@@ -74,7 +74,7 @@ package struct PolicyInForce: Sendable {
             for subject in subjects {
                 if let refusal = policy.refusal(of: subject, at: time) { return refusal }
             }
-            if let stale = staleness(of: policy, now) { return stale }
+            if let stale = freshnessDenial(of: policy, now) { return stale }
         }
         return nil
     }
@@ -90,7 +90,7 @@ package struct PolicyInForce: Sendable {
         var next: [MonotonicTime] = []
         for policy in policies {
             for clock in [time.clock, time.steady] {
-                guard let boundary = policy.boundary(after: clock) else { continue }
+                guard let boundary = policy.nextTimeBoundary(after: clock) else { continue }
                 let (duration, isOver) = boundary.milliseconds.subtractingReportingOverflow(
                     clock.milliseconds)
                 // Clamp distant boundaries to avoid overflow. The timer is set again before then.
@@ -99,7 +99,7 @@ package struct PolicyInForce: Sendable {
                 next.append(now.monotonic + min(wait, Limits.policyTimerMaximum))
             }
         }
-        if let freshUntil, asksForBeacons, freshUntil > now.monotonic { next.append(freshUntil) }
+        if let freshUntil, requiresBeacons, freshUntil > now.monotonic { next.append(freshUntil) }
         return next.min()
     }
 }

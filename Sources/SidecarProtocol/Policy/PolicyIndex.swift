@@ -16,7 +16,7 @@ import Workloads
 
 struct PolicyIndex: Sendable {
     /// A source and a destination pattern. Each half of a value is 0 for `*`, or the number assigned to the namespace or name.
-    private struct Pair: Hashable {
+    private struct PatternPair: Hashable {
         var from: UInt64
         var to: UInt64
     }
@@ -34,25 +34,25 @@ struct PolicyIndex: Sendable {
     }
 
     /// The secondary index, by condition, for a pattern pair that has many rules.
-    private struct Table {
+    private struct ConditionTable {
         var plain: [Int32] = []
         var byCondition: [Condition: [Int32]] = [:]
     }
 
     private var numbers: [String: UInt32] = [:]
     /// The range of `entries` that holds each pair's rules, as ascending indices into the policy's rule list.
-    private var ranges: [Pair: Range<Int32>] = [:]
+    private var ranges: [PatternPair: Range<Int32>] = [:]
     private var entries: [Int32] = []
-    private var tables: [Pair: Table] = [:]
+    private var tables: [PatternPair: ConditionTable] = [:]
 
     var isEmpty: Bool { entries.isEmpty && tables.isEmpty }
 
     init(_ rules: [PolicyRule], action: PolicyRule.Action) {
-        var groups: [Pair: [Int32]] = [:]
+        var groups: [PatternPair: [Int32]] = [:]
         for (index, rule) in rules.enumerated() where rule.action == action {
             for from in Set(rule.from.patterns) {
                 for to in Set(rule.to.patterns) {
-                    groups[Pair(from: number(from), to: number(to)), default: []].append(Int32(index))
+                    groups[PatternPair(from: intern(from), to: intern(to)), default: []].append(Int32(index))
                 }
             }
         }
@@ -72,11 +72,11 @@ struct PolicyIndex: Sendable {
 
     // MARK: Building
 
-    private mutating func number(_ pattern: IdentityPattern) -> UInt64 {
-        UInt64(number(pattern.namespace)) << 32 | UInt64(number(pattern.name))
+    private mutating func intern(_ pattern: IdentityPattern) -> UInt64 {
+        UInt64(intern(pattern.namespace)) << 32 | UInt64(intern(pattern.name))
     }
 
-    private mutating func number(_ part: IdentityPattern.Part) -> UInt32 {
+    private mutating func intern(_ part: IdentityPattern.Part) -> UInt32 {
         guard case .exactly(let text) = part else { return 0 }
         if let known = numbers[text] { return known }
         let next = UInt32(numbers.count + 1)
@@ -84,14 +84,14 @@ struct PolicyIndex: Sendable {
         return next
     }
 
-    private static func table(_ group: [Int32], of rules: [PolicyRule]) -> Table {
+    private static func table(_ group: [Int32], of rules: [PolicyRule]) -> ConditionTable {
         var counts: [Condition: Int] = [:]
         for index in group {
             for kind in rules[Int(index)].conditionKinds {
                 for condition in kind { counts[condition, default: 0] += 1 }
             }
         }
-        var table = Table()
+        var table = ConditionTable()
         for index in group {
             let rarest = rules[Int(index)].conditionKinds.min { left, right in
                 left.reduce(0) { max($0, counts[$1] ?? 0) } < right.reduce(0) { max($0, counts[$1] ?? 0) }
@@ -109,16 +109,16 @@ struct PolicyIndex: Sendable {
 
     /// Returns the index of the first rule that matches the flow and whose time window satisfies `isOpen`.
     func first(
-        _ question: PolicyQuestion, in rules: [PolicyRule], holdsAt isOpen: (PolicyRule.Window) -> Bool
+        _ question: PolicyQuery, in rules: [PolicyRule], holdsAt isOpen: (PolicyRule.Window) -> Bool
     ) -> Int? {
-        let from = variants(question.from.workload)
-        let to = variants(question.to.workload)
+        let from = matchingPatterns(question.from.workload)
+        let to = matchingPatterns(question.to.workload)
         var found = Int32.max
         func look(_ candidates: some Collection<Int32>) {
             for index in candidates {
                 if index >= found { return }
                 let rule = rules[Int(index)]
-                if rule.holdsBesidesNames(question), rule.window.isAlways || isOpen(rule.window) {
+                if rule.matchesIgnoringNames(question), rule.window.isAlways || isOpen(rule.window) {
                     found = index
                     return
                 }
@@ -127,7 +127,7 @@ struct PolicyIndex: Sendable {
         var conditions: [Condition]?
         for from in from {
             for to in to {
-                let pair = Pair(from: from, to: to)
+                let pair = PatternPair(from: from, to: to)
                 if let range = ranges[pair] {
                     look(entries[Int(range.lowerBound)..<Int(range.upperBound)])
                 } else if !tables.isEmpty, let table = tables[pair] {
@@ -154,9 +154,9 @@ struct PolicyIndex: Sendable {
         }
         // A covering rule is filed under a condition that this rule also has, so only those conditions need to be searched.
         let conditions = Set(rule.conditionKinds.joined())
-        for from in variants(from) {
-            for to in variants(to) {
-                let pair = Pair(from: from, to: to)
+        for from in matchingPatterns(from) {
+            for to in matchingPatterns(to) {
+                let pair = PatternPair(from: from, to: to)
                 if let range = ranges[pair] {
                     look(entries[Int(range.lowerBound)..<Int(range.upperBound)])
                 } else if let table = tables[pair] {
@@ -171,19 +171,19 @@ struct PolicyIndex: Sendable {
     }
 
     /// Returns the numbers of the patterns that could match a workload, omitting names that no rule uses.
-    private func variants(_ workload: WorkloadName) -> [UInt64] {
-        variants(namespace: numbers[workload.namespace], name: numbers[workload.name])
+    private func matchingPatterns(_ workload: WorkloadName) -> [UInt64] {
+        matchingPatterns(namespace: numbers[workload.namespace], name: numbers[workload.name])
     }
 
     /// Returns the numbers of the patterns that are equal to or wider than `pattern`.
-    private func variants(_ pattern: IdentityPattern) -> [UInt64] {
+    private func matchingPatterns(_ pattern: IdentityPattern) -> [UInt64] {
         func known(_ part: IdentityPattern.Part) -> UInt32? {
             if case .exactly(let text) = part { numbers[text] } else { nil }
         }
-        return variants(namespace: known(pattern.namespace), name: known(pattern.name))
+        return matchingPatterns(namespace: known(pattern.namespace), name: known(pattern.name))
     }
 
-    private func variants(namespace: UInt32?, name: UInt32?) -> [UInt64] {
+    private func matchingPatterns(namespace: UInt32?, name: UInt32?) -> [UInt64] {
         var variants: [UInt64] = [0]
         if let name { variants.append(UInt64(name)) }
         if let namespace {
@@ -218,7 +218,7 @@ extension PolicyRule {
 
 extension PolicyIndex.Condition {
     /// This condition, and all wider conditions that it implies.
-    fileprivate var covering: [PolicyIndex.Condition] {
+    fileprivate var impliedConditions: [PolicyIndex.Condition] {
         switch self {
         case .fromVersion(let version): version.matchingPrefixes.map { .fromVersion($0) }
         case .toVersion(let version): version.matchingPrefixes.map { .toVersion($0) }
@@ -227,14 +227,14 @@ extension PolicyIndex.Condition {
     }
 }
 
-extension PolicyQuestion {
+extension PolicyQuery {
     /// Every condition that this flow could meet.
     fileprivate var conditions: [PolicyIndex.Condition] {
         var conditions: [PolicyIndex.Condition] = [.port(port.port)]
         for (name, value) in from.labels { conditions.append(.fromLabel(name, value)) }
         for (name, value) in to.labels { conditions.append(.toLabel(name, value)) }
-        conditions += PolicyIndex.Condition.fromVersion(VersionPrefix(stated: from.version)).covering
-        conditions += PolicyIndex.Condition.toVersion(VersionPrefix(stated: to.version)).covering
+        conditions += PolicyIndex.Condition.fromVersion(VersionPrefix(stated: from.version)).impliedConditions
+        conditions += PolicyIndex.Condition.toVersion(VersionPrefix(stated: to.version)).impliedConditions
         if let executable = from.executable { conditions.append(.fromExecutable(executable.digest)) }
         if let executable = to.executable { conditions.append(.toExecutable(executable.digest)) }
         for topic in to.topics { conditions.append(.topic(topic)) }

@@ -15,7 +15,7 @@ import Identity
 import Primitives
 
 package struct PolicyLedger: Hashable, Sendable {
-    package struct Turns: Hashable, Sendable {
+    package struct ChangeCount: Hashable, Sendable {
         package var count: UInt64
         /// The expiry of a lock, after which its change count is discarded. Nil for a revocation.
         package var until: WallTime?
@@ -26,7 +26,7 @@ package struct PolicyLedger: Hashable, Sendable {
     /// When the current rules were signed.
     package var rulesSince: WallTime
     /// The change counts of locks and revocations that have ever been withdrawn, keyed by `PolicyDocument.id(of:)`.
-    package var turns: [[UInt8]: Turns] = [:]
+    package var turns: [[UInt8]: ChangeCount] = [:]
 
     package init(epoch: UInt64, rulesSince: WallTime) {
         self.epoch = epoch
@@ -50,13 +50,13 @@ extension PolicyDocument {
     }
 
     /// The change counts of all entries that the policy knows, including its current locks and revocations.
-    private var turns: [[UInt8]: PolicyLedger.Turns] {
+    private var changeCounts: [[UInt8]: PolicyLedger.ChangeCount] {
         var turns = ledger?.turns ?? [:]
         var named: Set<[UInt8]> = []
         func name(_ id: [UInt8], until: WallTime?) {
             named.insert(id)
             let count = turns[id]?.count ?? 0
-            turns[id] = PolicyLedger.Turns(count: count | 1, until: until)
+            turns[id] = PolicyLedger.ChangeCount(count: count | 1, until: until)
         }
         for revocation in revocations { name(PolicyDocument.id(of: revocation), until: nil) }
         for lock in locks { name(PolicyDocument.id(of: lock), until: lock.until) }
@@ -67,7 +67,7 @@ extension PolicyDocument {
     }
 
     /// Whether both policies agree in everything that a policy file sets.
-    package func hasRules(of other: PolicyDocument) -> Bool {
+    package func hasSameRules(of other: PolicyDocument) -> Bool {
         mode == other.mode && unmatched == other.unmatched && discovery == other.discovery
             && rules == other.rules && channelRules == other.channelRules
             && requestRules == other.requestRules && splits == other.splits
@@ -78,17 +78,17 @@ extension PolicyDocument {
     func covers(_ earlier: SignedPolicy) -> Bool {
         if settles.contains(earlier.head) { return true }
         let document = earlier.document
-        guard rulesSince > document.rulesSince || hasRules(of: document) else { return false }
-        let known = turns
-        return document.turns.allSatisfy { id, turns in
+        guard rulesSince > document.rulesSince || hasSameRules(of: document) else { return false }
+        let known = changeCounts
+        return document.changeCounts.allSatisfy { id, turns in
             (turns.until ?? .latest) <= issuedAt || (known[id]?.count ?? 0) >= turns.count
         }
     }
 
     /// Merges policies into one with all active locks and revocations and the most recently signed rules. Returns nil if there is
     /// no valid policy.
-    package static func joined(_ policies: [SignedPolicy]) -> PolicyDocument? {
-        let ordered = policies.standing.sorted { left, right in
+    package static func merged(_ policies: [SignedPolicy]) -> PolicyDocument? {
+        let ordered = policies.validPolicies.sorted { left, right in
             let one = left.document
             let other = right.document
             guard one.rulesSince == other.rulesSince else { return one.rulesSince > other.rulesSince }
@@ -97,9 +97,9 @@ extension PolicyDocument {
         }
         guard var joined = ordered.first?.document else { return nil }
         guard ordered.count > 1 else { return joined }
-        var turns: [[UInt8]: PolicyLedger.Turns] = [:]
+        var turns: [[UInt8]: PolicyLedger.ChangeCount] = [:]
         for policy in ordered {
-            turns.merge(policy.document.turns) { $0.count >= $1.count ? $0 : $1 }
+            turns.merge(policy.document.changeCounts) { $0.count >= $1.count ? $0 : $1 }
         }
         joined.revocations = []
         joined.locks = []
@@ -121,19 +121,19 @@ extension PolicyDocument {
     /// withdrawn.
     ///
     /// - Parameter rulesSince: the current time if the rules have changed, and otherwise nil.
-    package mutating func follow(_ held: [SignedPolicy], rulesSince: WallTime?) {
-        let former = PolicyDocument.joined(held)
+    package mutating func becomeSuccessor(_ held: [SignedPolicy], rulesSince: WallTime?) {
+        let former = PolicyDocument.merged(held)
         epoch = (held.map(\.document.epoch).max() ?? 0) + 1
         var since = rulesSince ?? former?.rulesSince ?? issuedAt
         if rulesSince != nil, let former { since = max(since, former.rulesSince + .milliseconds(1)) }
         var next = PolicyLedger(epoch: epoch, rulesSince: since)
-        next.turns = former?.turns ?? [:]
+        next.turns = former?.changeCounts ?? [:]
         ledger = next
-        next.turns = turns.filter { $0.value.count > 1 && ($0.value.until ?? .latest) > issuedAt }
+        next.turns = changeCounts.filter { $0.value.count > 1 && ($0.value.until ?? .latest) > issuedAt }
         ledger = next
         // List the replaced policies in `settles`, so that earlier releases that hold any of them accept this one instead.
         var heads = held.map(\.head)
-        for head in held.standing.flatMap(\.document.settles).sorted(by: { $0.epoch > $1.epoch })
+        for head in held.validPolicies.flatMap(\.document.settles).sorted(by: { $0.epoch > $1.epoch })
         where !heads.contains(head) {
             heads.append(head)
         }
@@ -154,7 +154,7 @@ extension PolicyLedger {
         ])
     }
 
-    private static func item(_ id: [UInt8], _ turns: Turns) -> CBOR {
+    private static func item(_ id: [UInt8], _ turns: ChangeCount) -> CBOR {
         guard let until = turns.until else { return .array([.bytes(id), .unsigned(turns.count)]) }
         return .array([.bytes(id), .unsigned(turns.count), until.item])
     }
@@ -164,7 +164,7 @@ extension PolicyLedger {
         try self.init(epoch: fields.unsigned(0), rulesSince: fields.wallTime(1))
         for item in try fields.array(2, atMost: Limits.policyRevocationsMaximum) {
             let row = try CBORFields(array: item, of: "ledger", atMost: 3)
-            turns[try row.bytes(0, count: 16)] = try Turns(
+            turns[try row.bytes(0, count: 16)] = try ChangeCount(
                 count: row.unsigned(1, in: 2...UInt64(UInt32.max)), until: row.has(2) ? row.wallTime(2) : nil)
         }
     }

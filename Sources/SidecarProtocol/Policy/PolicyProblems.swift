@@ -61,7 +61,7 @@ extension PolicyDocument {
         }
         return problems
             + [rules, channelRules, requestRules].flatMap {
-                PolicyDocument.duplicates(in: $0) + PolicyDocument.covered(in: $0)
+                PolicyDocument.duplicates(in: $0) + PolicyDocument.shadowedAllowRules(in: $0)
             }
     }
 
@@ -69,7 +69,7 @@ extension PolicyDocument {
         var first: [[UInt8]: Int] = [:]
         var problems: [PolicyProblem] = []
         for (index, rule) in rules.enumerated() {
-            let conditions = SHA256.hash(rule.ordered.conditions.item.encoded())
+            let conditions = SHA256.hash(rule.normalized.conditions.item.encoded())
             if let other = first[conditions] {
                 problems.append(PolicyProblem(.duplicate(of: other), in: rule.location(index)))
             } else {
@@ -79,7 +79,7 @@ extension PolicyDocument {
         return problems
     }
 
-    private static func covered(in rules: [PolicyRule]) -> [PolicyProblem] {
+    private static func shadowedAllowRules(in rules: [PolicyRule]) -> [PolicyProblem] {
         let denies = PolicyIndex(rules, action: .deny)
         guard !denies.isEmpty else { return [] }
         var problems: [PolicyProblem] = []
@@ -101,7 +101,7 @@ extension PolicyRule {
 
     fileprivate func problems(issuedAt: WallTime) -> [PolicyProblem.Kind] {
         var problems: [PolicyProblem.Kind] = []
-        if let field = impossibleField { problems.append(.impossible(field)) }
+        if let field = firstInvalidField { problems.append(.impossible(field)) }
         for (list, isEmpty) in [
             ("ports", ports?.isEmpty), ("topics", topics?.isEmpty), ("channels", channels?.isEmpty),
             ("requests", requests?.isEmpty), ("from", from.patterns.isEmpty),
@@ -122,14 +122,14 @@ extension PolicyRule {
     }
 
     /// The rule with its lists sorted and deduplicated, so that equivalent rules compare equal.
-    fileprivate var ordered: PolicyRule {
+    fileprivate var normalized: PolicyRule {
         var rule = self
         rule.ports = ports.map { Array(Set($0)).sorted() }
         rule.topics = topics.map { Array(Set($0)).sorted() }
         rule.channels = channels.map { Array(Set($0)).sorted() }
         rule.requests = requests.map { Set($0).sorted { $0.description < $1.description } }
-        rule.from = from.ordered
-        rule.to = to.ordered
+        rule.from = from.normalized
+        rule.to = to.normalized
         return rule
     }
 
@@ -152,7 +152,7 @@ extension PolicyRule {
 }
 
 extension PolicyRule.Party {
-    fileprivate var ordered: PolicyRule.Party {
+    fileprivate var normalized: PolicyRule.Party {
         var party = self
         party.patterns = Array(Set(patterns)).sorted { $0.description < $1.description }
         party.versions = versions.map { Array(Set($0)).sorted() }

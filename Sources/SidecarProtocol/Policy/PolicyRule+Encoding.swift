@@ -69,7 +69,7 @@ extension PolicyRule {
             if kind == .channels { channels = try fields.texts(Key.channels, "rule's channels") }
             guard encoded() == bytes else { throw .unexpected(field: "rule's encoding") }
         } catch { throw PolicyError(error) }
-        if let field = impossibleField { throw .invalid(field: "rule's \(field)") }
+        if let field = firstInvalidField { throw .invalid(field: "rule's \(field)") }
     }
 
     private mutating func readConditions(_ fields: CBORFields) throws(CBORError) {
@@ -93,14 +93,15 @@ extension PolicyRule {
     }
 
     /// The name of the first field that is invalid or exceeds its limit, or nil if there is none.
-    var impossibleField: String? {
+    var firstInvalidField: String? {
         if !(1...Limits.policyNameBytesMaximum).contains(name.utf8.count) { return "name" }
         if (ports?.count ?? 0) > Limits.policyPortsMaximum { return "ports" }
         if let topics, topics.count > Limits.policyListMaximum || !topics.allSatisfy(TopicName.isValidName) {
             return "topics"
         }
         if let channels,
-            !PolicyRule.arePossible(channels) || ports != nil || `protocol` != nil || topics != nil
+            !PolicyRule.areValidChannelPatterns(channels) || ports != nil || `protocol` != nil
+                || topics != nil
         {
             return "channels"
         }
@@ -111,12 +112,12 @@ extension PolicyRule {
                 return "window"
             }
         }
-        return from.impossibleField ?? to.impossibleField
+        return from.firstInvalidField ?? to.firstInvalidField
     }
 }
 
 extension PolicyRule {
-    private static func arePossible(_ channels: [String]) -> Bool {
+    private static func areValidChannelPatterns(_ channels: [String]) -> Bool {
         channels.count <= Limits.policyListMaximum
             && channels.allSatisfy { (1...Limits.channelPatternBytesMaximum).contains($0.utf8.count) }
     }
@@ -158,7 +159,7 @@ extension PolicyRule.Party {
         }
     }
 
-    fileprivate var impossibleField: String? {
+    fileprivate var firstInvalidField: String? {
         if patterns.count > Limits.policyListMaximum { return "patterns" }
         if labels.count > Limits.certificateListMaximum
             || !labels.allSatisfy({ CertificateContents.isValidLabel($0.key, $0.value) })

@@ -121,7 +121,7 @@ package struct PolicySubject: Hashable, Sendable {
 }
 
 /// A query to the policy: the flow or channel to be authorized.
-package struct PolicyQuestion: Hashable, Sendable {
+package struct PolicyQuery: Hashable, Sendable {
     package var from: PolicySubject
     package var to: PolicySubject
     package var port: ServicePort
@@ -129,7 +129,7 @@ package struct PolicyQuestion: Hashable, Sendable {
     package var channel: Channel?
     /// Alternative descriptions of the same flow. A rule that denies any of them denies the flow, and a rule that allows one of
     /// them is sufficient.
-    package var beside: [PolicyQuestion] = []
+    package var beside: [PolicyQuery] = []
     /// Whether allow rules apply to this query when it is an alternative in `beside`. Deny rules always apply.
     package var mayAllow = true
     /// Whether the callee authorizes each HTTP request of the flow. Nil if this end doesn't know, and leaves the check to the callee.
@@ -153,26 +153,26 @@ package struct PolicyQuestion: Hashable, Sendable {
 
 extension PolicyRule {
     /// Returns whether the rule matches the flow, ignoring its time window.
-    package func concerns(_ question: PolicyQuestion) -> Bool {
+    package func matchesIgnoringTime(_ question: PolicyQuery) -> Bool {
         from.patterns.contains { $0.matches(question.from.workload) }
             && to.patterns.contains { $0.matches(question.to.workload) }
-            && holdsBesidesNames(question)
+            && matchesIgnoringNames(question)
     }
 
     /// Returns whether the rule's conditions other than workload names and time match the flow. The index has already compared
     /// the names.
-    func holdsBesidesNames(_ question: PolicyQuestion) -> Bool {
+    func matchesIgnoringNames(_ question: PolicyQuery) -> Bool {
         if let ports, !ports.contains(question.port.port) { return false }
         if let wanted = self.protocol, wanted != question.port.protocol { return false }
         if let topics, !topics.contains(where: { question.to.topics.contains($0) }) { return false }
         if let channels, !covers(question.channel, by: channels) { return false }
         if requests != nil, question.channel != nil || question.to.workload.isSystemWorkload { return false }
-        return from.holds(for: question.from) && to.holds(for: question.to)
+        return from.conditionsHold(for: question.from) && to.conditionsHold(for: question.to)
     }
 }
 
 extension PolicyRule {
-    private func covers(_ channel: PolicyQuestion.Channel?, by patterns: [String]) -> Bool {
+    private func covers(_ channel: PolicyQuery.Channel?, by patterns: [String]) -> Bool {
         switch channel {
         case nil: false
         // For the question whether any channel is allowed, a deny rule matches only if it covers all channels.
@@ -184,7 +184,7 @@ extension PolicyRule {
 
 extension PolicyRule.Party {
     /// Returns whether the subject meets the label, version and executable conditions. Name patterns aren't checked.
-    fileprivate func holds(for subject: PolicySubject) -> Bool {
+    fileprivate func conditionsHold(for subject: PolicySubject) -> Bool {
         for (name, value) in labels where subject.labels[name] != value { return false }
         if let versions {
             let version = VersionPrefix(stated: subject.version)

@@ -50,12 +50,12 @@ package struct PolicyStore: Sendable {
     package var current: SignedPolicy? { policies.first }
 
     /// The policy with the highest epoch whose signing key isn't revoked.
-    package var leading: SignedPolicy? { policies.standing.first }
+    package var highestValidPolicy: SignedPolicy? { policies.validPolicies.first }
 
     /// The concurrent policies that are stored alongside the current one.
-    package var rivals: ArraySlice<SignedPolicy> { policies.dropFirst() }
+    package var concurrentPolicies: ArraySlice<SignedPolicy> { policies.dropFirst() }
 
-    package var rival: SignedPolicy? { rivals.first }
+    package var firstConcurrentPolicy: SignedPolicy? { concurrentPolicies.first }
 
     /// The head (epoch and hash) of the current policy, or the initial head with epoch 0 if there is none.
     package var head: PolicyHead { current?.head ?? .initial(of: domain) }
@@ -63,24 +63,24 @@ package struct PolicyStore: Sendable {
     /// The heads of all held policies; several if they are concurrent.
     package var heads: [PolicyHead] { policies.isEmpty ? [head] : policies.map(\.head) }
 
-    package var isFrozen: Bool { rival != nil }
+    package var hasConflict: Bool { firstConcurrentPolicy != nil }
 
     package func policy(of head: PolicyHead) -> SignedPolicy? { policies.first { $0.head == head } }
 
     /// Returns whether the policy with this head would be new, and so should be fetched. A policy that resolves a conflict has a
     /// higher epoch.
-    package func wants(_ head: PolicyHead) -> Bool {
+    package func needsPolicy(_ head: PolicyHead) -> Bool {
         if head.epoch == 0 || heads.contains(head) { return false }
         if head.epoch > self.head.epoch { return true }
         guard policies.contains(where: \.document.hasLedger) else {
-            return head.epoch == self.head.epoch && rival == nil
+            return head.epoch == self.head.epoch && firstConcurrentPolicy == nil
         }
         return policies.count < Limits.policySettlesMaximum && !outdated.contains(head)
-            && !policies.standing.contains { $0.document.settles.contains(head) }
+            && !policies.validPolicies.contains { $0.document.settles.contains(head) }
     }
 
     /// Verifies a policy against `bundle` and stores it, unless it is already known or superseded.
-    package mutating func take(
+    package mutating func accept(
         _ policy: SignedPolicy, bundle: TrustBundle
     ) throws(PolicyError) -> Change {
         guard self.policy(of: policy.head) == nil else { return .known }
@@ -88,28 +88,30 @@ package struct PolicyStore: Sendable {
         let epoch = policy.document.epoch
         let isJoined = policy.document.hasLedger || policies.contains(where: \.document.hasLedger)
         guard isJoined || epoch >= head.epoch else { throw .olderEpoch(epoch, held: head.epoch) }
-        for held in policies.standing {
+        for held in policies.validPolicies {
             if let keyID = held.revokedKey(of: policy) { throw .revokedKey(keyID: keyID) }
         }
-        guard isJoined else { return try takeOfEarlierRelease(policy) }
-        guard !isCovered(policy) else {
+        guard isJoined else { return try acceptLegacyPolicy(policy) }
+        guard !isSuperseded(policy) else {
             if outdated.count >= Limits.policyRefusedMaximum { outdated.removeFirst() }
             outdated.append(policy.head)
             return .known
         }
-        let endsOthers = policies.standing.contains { policy.revokedKey(of: $0) != nil }
+        let endsOthers = policies.validPolicies.contains { policy.revokedKey(of: $0) != nil }
         try insert(policy)
         if endsOthers { restoreReplaced() }
         return head == policy.head ? .adopted : .conflict
     }
 
     /// Restores an entry of `replaced` that an earlier node process saved.
-    package mutating func recall(replaced policy: SignedPolicy, bundle: TrustBundle) {
-        if (try? bundle.verify(policy)) != nil { remember(policy) }
+    package mutating func restore(replaced policy: SignedPolicy, bundle: TrustBundle) {
+        if (try? bundle.verify(policy)) != nil { retainReplaced(policy) }
     }
 
-    private func isCovered(_ policy: SignedPolicy) -> Bool {
-        policies.standing.contains { $0.document.epoch > policy.document.epoch && $0.knows(policy) }
+    private func isSuperseded(_ policy: SignedPolicy) -> Bool {
+        policies.validPolicies.contains {
+            $0.document.epoch > policy.document.epoch && $0.incorporates(policy)
+        }
     }
 
     private mutating func insert(_ policy: SignedPolicy) throws(PolicyError) {
@@ -120,29 +122,29 @@ package struct PolicyStore: Sendable {
         }
         policies.removeAll { held in leaving.contains { $0.head == held.head } }
         policies.insert(policy, at: policies.firstIndex { $0.document.epoch < epoch } ?? policies.count)
-        for held in leaving where policy.revokedKey(of: held) == nil { remember(held) }
+        for held in leaving where policy.revokedKey(of: held) == nil { retainReplaced(held) }
         // Discard all replaced policies if the new one has no ledger, because its release withdraws entries without recording that.
-        replaced.removeAll { !policy.document.hasLedger || $0.hasKey(of: policy) }
+        replaced.removeAll { !policy.document.hasLedger || $0.hasSameSigningKey(of: policy) }
     }
 
-    private mutating func remember(_ policy: SignedPolicy) {
+    private mutating func retainReplaced(_ policy: SignedPolicy) {
         guard keepsReplaced else { return }
-        let others = replaced.filter { !$0.hasKey(of: policy) }
+        let others = replaced.filter { !$0.hasSameSigningKey(of: policy) }
         replaced = (others + [policy]).suffix(Limits.policySettlesMaximum)
     }
 
     private mutating func restoreReplaced() {
         outdated = []
         endings = endings + 1
-        for policy in replaced.reversed() where self.policy(of: policy.head) == nil && !isCovered(policy) {
-            guard policies.standing.allSatisfy({ $0.revokedKey(of: policy) == nil }) else { continue }
+        for policy in replaced.reversed() where self.policy(of: policy.head) == nil && !isSuperseded(policy) {
+            guard policies.validPolicies.allSatisfy({ $0.revokedKey(of: policy) == nil }) else { continue }
             try? insert(policy)
         }
     }
 
-    private mutating func takeOfEarlierRelease(_ policy: SignedPolicy) throws(PolicyError) -> Change {
+    private mutating func acceptLegacyPolicy(_ policy: SignedPolicy) throws(PolicyError) -> Change {
         let epoch = policy.document.epoch
-        if isFrozen {
+        if hasConflict {
             guard epoch > head.epoch, heads.allSatisfy(policy.document.settles.contains) else {
                 throw .frozen(epoch: head.epoch)
             }
@@ -156,7 +158,7 @@ package struct PolicyStore: Sendable {
 
     /// Returns whether `next`, which has a higher epoch, replaces the stored policy `earlier`.
     private func replaces(_ next: SignedPolicy, _ earlier: SignedPolicy) -> Bool {
-        if next.knows(earlier) { return true }
+        if next.incorporates(earlier) { return true }
         // A policy from a release without ledgers replaces the stored policy that has the highest epoch.
         return !next.document.hasLedger
             && policies.count { $0.document.epoch >= earlier.document.epoch } == 1
@@ -165,13 +167,13 @@ package struct PolicyStore: Sendable {
 
 extension SignedPolicy {
     /// Returns whether this policy, of a higher epoch, can replace `earlier` without losing anything.
-    fileprivate func knows(_ earlier: SignedPolicy) -> Bool {
+    fileprivate func incorporates(_ earlier: SignedPolicy) -> Bool {
         if revokedKey(of: earlier) != nil { return true }
         if document.hasLedger { return document.covers(earlier) }
-        return document.settles.contains(earlier.head) || hasKey(of: earlier)
+        return document.settles.contains(earlier.head) || hasSameSigningKey(of: earlier)
     }
 
-    fileprivate func hasKey(of other: SignedPolicy) -> Bool {
+    fileprivate func hasSameSigningKey(of other: SignedPolicy) -> Bool {
         certificate.signingKey == other.certificate.signingKey
     }
 
@@ -184,19 +186,19 @@ extension SignedPolicy {
 
 extension [SignedPolicy] {
     /// The valid policies: those whose signing key isn't revoked by another valid policy.
-    package var standing: [SignedPolicy] {
-        count < 2 ? self : filter { !isEnded($0, besides: [$0.head]) }
+    package var validPolicies: [SignedPolicy] {
+        count < 2 ? self : filter { !isInvalidated($0, besides: [$0.head]) }
     }
 
     /// The ids of revoked issuers, policy keys and operators' keys.
     package var revokedKeyIDs: Set<[UInt8]> {
-        standing.reduce(into: []) { $0.formUnion($1.document.revokedKeyIDs) }
+        validPolicies.reduce(into: []) { $0.formUnion($1.document.revokedKeyIDs) }
     }
 
-    private func isEnded(_ policy: SignedPolicy, besides asked: [PolicyHead]) -> Bool {
+    private func isInvalidated(_ policy: SignedPolicy, besides asked: [PolicyHead]) -> Bool {
         contains { other in
             !asked.contains(other.head) && other.revokedKey(of: policy) != nil
-                && !isEnded(other, besides: asked + [other.head])
+                && !isInvalidated(other, besides: asked + [other.head])
         }
     }
 }

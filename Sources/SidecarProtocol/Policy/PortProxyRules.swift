@@ -33,7 +33,7 @@ package struct PortProxyRules: Hashable, Sendable {
     }
 
     /// Returns the target to which a port of this workload forwards its clients, or nil if they are for this workload itself.
-    package func way(of port: ServicePort) -> PortTarget? {
+    package func forwardingTarget(of port: ServicePort) -> PortTarget? {
         entries.lazy.filter { $0.publication.callee == nil }.compactMap(\.way).first { $0.port == port }
     }
 
@@ -98,20 +98,20 @@ package struct PortProxyReport: Hashable, Sendable {
     }
 }
 
-extension PolicyQuestion {
+extension PolicyQuery {
     /// Returns the policy query for a flow inside the mesh. A flow from a gateway, the sites server or the callee's own port
     /// relay is also checked as coming from outside.
     package static func flow(
         from: PolicySubject, to: PolicySubject, _ port: ServicePort, isInspected: Bool? = nil
-    ) -> PolicyQuestion {
-        var question = PolicyQuestion(from: from, to: to, port: port)
+    ) -> PolicyQuery {
+        var question = PolicyQuery(from: from, to: to, port: port)
         question.isInspected = isInspected
         guard from.workload.isSystemWorkload else { return question }
         let outside: PolicySubject = .outside
         if from.workload == .sites {
             // Only deny rules for outside clients apply here, because a rule that allows them at a workload's published ports
             // doesn't open its sites.
-            var clients = PolicyQuestion(from: outside, to: to, port: port)
+            var clients = PolicyQuery(from: outside, to: to, port: port)
             clients.mayAllow = false
             question.beside = [clients]
             return question
@@ -120,25 +120,25 @@ extension PolicyQuestion {
         let others =
             from.workload == .gateway
             ? [outside, PolicySubject(portRelay)] : from.workload == portRelay ? [outside] : []
-        question.beside = others.map { PolicyQuestion(from: $0, to: to, port: port) }
+        question.beside = others.map { PolicyQuery(from: $0, to: to, port: port) }
         return question
     }
 
     /// Returns the policy query for outside clients at a `publish` entry. It covers both the target workload and the workload
     /// that admits the clients.
-    package static func entry(
+    package static func outsideClients(
         _ publication: Publication, of configuration: WorkloadConfiguration, _ own: PolicySubject
-    ) -> PolicyQuestion? {
+    ) -> PolicyQuery? {
         guard !configuration.hasOwnClients(at: publication) else { return nil }
         let outside: PolicySubject = .outside
         let port = ServicePort(publication.target, publication.port.protocol)
-        var entry = PolicyQuestion(from: outside, to: own, port: port)
+        var entry = PolicyQuery(from: outside, to: own, port: port)
         entry.isInspected = port.protocol == .tcp && configuration.httpPort(leadingTo: port.port) != nil
         guard let way = configuration.forwardingTarget(of: publication) else { return entry }
-        var question = PolicyQuestion(
+        var question = PolicyQuery(
             from: outside, to: PolicySubject(way.callee), port: ServicePort(way.target, port.protocol))
         // Rules that name a workload's port relay also apply to the gateway that has replaced it.
-        let portRelay = PolicyQuestion(from: outside, to: PolicySubject(way.callee.portRelay), port: port)
+        let portRelay = PolicyQuery(from: outside, to: PolicySubject(way.callee.portRelay), port: port)
         question.beside = [own.workload == .gateway ? portRelay : entry]
         return question
     }
@@ -147,13 +147,14 @@ extension PolicyQuestion {
 extension Authorizer {
     /// Decides whether outside clients may connect through a `publish` entry. The policy sees them as `outside/clients`, and is
     /// checked for both the target workload and the one that admits them.
-    package func mayEnter(_ publication: Publication, _ index: Int, at now: Now) -> Decision {
+    package func mayAdmitOutsideClients(_ publication: Publication, _ index: Int, at now: Now) -> Decision {
         guard let standing else { return .deny("no certificate of one's own yet", .expiry) }
         guard now.wall < standing.notAfter else { return .deny("own certificate has ended", .expiry) }
         let relayed = publication.callee == nil ? configuration.forwardingTarget(of: publication) : nil
         let callee = relayed.map { " for \($0.callee):\($0.target)" } ?? ""
         let named = Decision.allow("publish[\(index)] \(publication.spelling)\(callee)")
-        guard let question = PolicyQuestion.entry(publication, of: configuration, standing.subject) else {
+        guard let question = PolicyQuery.outsideClients(publication, of: configuration, standing.subject)
+        else {
             return named
         }
         return decide(question, onTopOf: named, at: now)
@@ -163,7 +164,7 @@ extension Authorizer {
     /// request rules for outside clients can be enforced only if that instance inspects requests and knows their origin.
     package func refusal(toForward line: Publication, to port: Verdicts.Port, at now: Now) -> Decision? {
         guard policy != nil, port.http == nil || !port.knowsOrigins, let standing,
-            var question = PolicyQuestion.entry(line, of: configuration, standing.subject)
+            var question = PolicyQuery.outsideClients(line, of: configuration, standing.subject)
         else { return nil }
         question.isInspected = false
         let decision: Decision = decide(question, onTopOf: .allow(""), at: now)

@@ -40,7 +40,7 @@ package struct SignedPolicy: Sendable, Hashable {
     }
 
     /// Whether the policy's signature is valid for the attached certificate's key.
-    fileprivate var isSigned: Bool {
+    fileprivate var hasValidSignature: Bool {
         guard let bytes = try? CBORFields(array: CBOR(canonical: encoded)).bytes(0),
             let signed = try? SignedBytes(canonical: bytes)
         else { return false }
@@ -61,14 +61,14 @@ extension PolicyDocument {
     package func signed(
         by key: SigningKeyPair, certificate: Certificate
     ) throws(PolicyError) -> SignedPolicy {
-        if let field = impossibleField { throw .invalid(field: field) }
+        if let field = firstInvalidField { throw .invalid(field: field) }
         let problems = self.problems
         if let first = problems.first { throw .problems(first: first, count: problems.count) }
-        return try sealed(by: key, certificate: certificate)
+        return try signedWithoutValidation(by: key, certificate: certificate)
     }
 
     /// Signs the policy without checking its rules. Tests use this to exercise readers.
-    package func sealed(
+    package func signedWithoutValidation(
         by key: SigningKeyPair, certificate: Certificate
     ) throws(PolicyError) -> SignedPolicy {
         let signed = SignedBytes(body: body(), context: .policy, signedBy: key)
@@ -98,7 +98,7 @@ extension TrustBundle {
             throw .unknownRoot(keyID: certificate.issuerKeyID)
         }
         guard certificate.isSigned(by: root.signingKey) else { throw .badCertificateSignature }
-        guard policy.isSigned else { throw .badSignature }
+        guard policy.hasValidSignature else { throw .badSignature }
         for certificate in [root, certificate] {
             guard document.issuedAt >= certificate.notBefore, document.issuedAt < certificate.notAfter else {
                 throw .signedOutsideCertificate

@@ -48,7 +48,7 @@ package struct VersionShares: Sendable {
     }
 
     /// Returns the index of the share that `version` belongs to: the longest prefix that matches it.
-    package func position(of version: VersionPrefix?) -> Int? {
+    package func shareIndex(of version: VersionPrefix?) -> Int? {
         guard let version else { return nil }
         return versions.indices.filter { versions[$0].covers(version) }
             .max { versions[$0].label.utf8.count < versions[$1].label.utf8.count }
@@ -74,7 +74,7 @@ extension TrafficSplit {
     }
 
     /// Whether the split is valid: it lists a limited number of distinct versions, at least one of which has a nonzero weight.
-    var isPossible: Bool {
+    var isValid: Bool {
         let labels = shares.compactMap { VersionPrefix($0.version)?.label }
         return (1...Limits.splitSharesMaximum).contains(shares.count) && labels.count == shares.count
             && Set(labels).count == labels.count && shares.contains { $0.weight > 0 }

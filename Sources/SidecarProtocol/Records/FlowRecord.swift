@@ -25,7 +25,7 @@ package struct FlowRecord: Hashable, Sendable {
         }
     }
 
-    package struct End: Hashable, Sendable {
+    package struct Party: Hashable, Sendable {
         package var identity: String
         package var version: String
         package var endpoint: Endpoint?
@@ -41,8 +41,8 @@ package struct FlowRecord: Hashable, Sendable {
     package var flow: FlowID?
     package var direction: FlowDirection
     package var port: ServicePort
-    package var source: End
-    package var destination: End
+    package var source: Party
+    package var destination: Party
     package var isAllowed: Bool
     /// The deciding rule, such as `accepts[0] default/client`.
     package var rule: String
@@ -57,7 +57,7 @@ package struct FlowRecord: Hashable, Sendable {
 
     package init(
         time: WallTime, event: Event, flow: FlowID?, direction: FlowDirection, port: ServicePort,
-        source: End, destination: End, isAllowed: Bool, rule: String, head: PolicyHead,
+        source: Party, destination: Party, isAllowed: Bool, rule: String, head: PolicyHead,
         decisionEpoch: UInt64, bytesSent: UInt64, bytesReceived: UInt64, durationMilliseconds: UInt64,
         reason: CloseReason?, attempt: Attempt? = nil
     ) {

@@ -5,7 +5,7 @@ import Workloads
 extension WorkloadConfiguration {
     /// A copy of the configuration with only its identity and its outbound and channel rules. Commands, variables and files are
     /// omitted, because they may hold secrets.
-    package var rights: WorkloadConfiguration {
+    package var accessRules: WorkloadConfiguration {
         var rights = WorkloadConfiguration(workload: workload)
         rights.isNamed = isNamed
         rights.version = version
@@ -21,7 +21,7 @@ extension MeshPaths {
     /// Returns the path of the file with the access rules of a workload's last instance.
     ///
     /// - Parameter workload: the workload's name, as `NAMESPACE/NAME`.
-    package func rightsFile(_ workload: String) -> String {
+    package func accessRulesFile(_ workload: String) -> String {
         "\(state)/records/.rights/" + workload.split(separator: "/").joined(separator: ".")
     }
 }

@@ -51,16 +51,16 @@ package struct RecordBacklog: Sendable {
     /// Queues a record. Returns false if the queue is full and the record was dropped.
     package mutating func append(_ record: FlowRecord) -> Bool {
         guard count < room else {
-            lose(1, from: record.time, until: record.time)
+            recordLoss(1, from: record.time, until: record.time)
             return false
         }
         waiting.append(record)
-        judge()
+        updatePressure()
         return true
     }
 
     /// Hands the queued records to the writer, with any gap that follows them.
-    package mutating func take() -> (records: [FlowRecord], gap: RecordGap?) {
+    package mutating func takeBatch() -> (records: [FlowRecord], gap: RecordGap?) {
         defer {
             takenCount += waiting.count
             waiting.removeAll(keepingCapacity: waiting.capacity <= 64)
@@ -72,11 +72,11 @@ package struct RecordBacklog: Sendable {
     /// Records the outcome of a write: `written` of the taken records reached the disk, and `isRefused` says whether the rest failed.
     ///
     /// - Parameter unwritten: a gap that wasn't written, to be retried.
-    package mutating func settle(written: Int, unwritten: RecordGap?, isRefused: Bool) {
+    package mutating func recordWriteResult(written: Int, unwritten: RecordGap?, isRefused: Bool) {
         takenCount = max(0, takenCount - written)
         isDiskRefusing = isRefused
         if let unwritten { merge(unwritten) }
-        judge()
+        updatePressure()
     }
 
     /// Counts as lost the records that were handed out and won't be retried.
@@ -84,13 +84,13 @@ package struct RecordBacklog: Sendable {
         guard let first = records.first, let last = records.last else { return }
         takenCount = max(0, takenCount - records.count)
         isDiskRefusing = true
-        lose(UInt64(records.count), from: first.time, until: last.time)
-        judge()
+        recordLoss(UInt64(records.count), from: first.time, until: last.time)
+        updatePressure()
     }
 
-    private mutating func lose(_ count: UInt64, from: WallTime, until: WallTime) {
+    private mutating func recordLoss(_ count: UInt64, from: WallTime, until: WallTime) {
         merge(RecordGap(cause: isDiskRefusing ? .disk : .queue, lost: count, from: from, until: until))
-        judge()
+        updatePressure()
     }
 
     private mutating func merge(_ other: RecordGap) {
@@ -105,7 +105,7 @@ package struct RecordBacklog: Sendable {
         gap = whole
     }
 
-    private mutating func judge() {
+    private mutating func updatePressure() {
         isPressed = isDiskRefusing || count >= (isPressed ? room / 2 : room - room / 4)
     }
 }

@@ -16,7 +16,7 @@ import Primitives
 /// The data that a signature line in a records file signs. The instance, incarnation and time are also fields of that line.
 package struct RecordSignature: Hashable, Sendable {
     /// Why the signature was written at this point.
-    package enum Mark: String, Hashable, Sendable, CaseIterable {
+    package enum Occasion: String, Hashable, Sendable, CaseIterable {
         /// A sidecar starts writing at this point.
         case begin
         case periodic
@@ -26,7 +26,7 @@ package struct RecordSignature: Hashable, Sendable {
         case end
     }
 
-    package var mark: Mark
+    package var mark: Occasion
     package var instance: InstanceID
     package var incarnation: UInt64
     package var time: WallTime
@@ -34,7 +34,7 @@ package struct RecordSignature: Hashable, Sendable {
     package var chain: [UInt8]
 
     package init(
-        mark: Mark, instance: InstanceID, incarnation: UInt64, time: WallTime, chain: [UInt8]
+        mark: Occasion, instance: InstanceID, incarnation: UInt64, time: WallTime, chain: [UInt8]
     ) {
         self.mark = mark
         self.instance = instance
@@ -87,7 +87,7 @@ package struct RecordSigner: Sendable {
     }
 
     /// The kind of signature that must be written before the next line, or nil if none is due.
-    package var markDue: RecordSignature.Mark? {
+    package var dueSignature: RecordSignature.Occasion? {
         guard key != nil else { return nil }
         if !hasBegun { return .begin }
         return unsignedLines >= Limits.recordSignatureLines ? .periodic : nil
@@ -99,9 +99,9 @@ package struct RecordSigner: Sendable {
         return unsignedSince.map { $0 + Limits.recordSignatureInterval }
     }
 
-    package var hasUnsigned: Bool { key != nil && unsignedLines > 0 }
+    package var hasUnsignedLines: Bool { key != nil && unsignedLines > 0 }
 
-    package mutating func wrote(at now: MonotonicTime) {
+    package mutating func recordLineWritten(at now: MonotonicTime) {
         unsignedLines += 1
         if unsignedSince == nil { unsignedSince = now }
     }
@@ -111,7 +111,7 @@ package struct RecordSigner: Sendable {
     /// - Parameter chain: the chain hash of the preceding line.
     /// - Returns: the statement and its signature, or nil if there is no certificate yet.
     package mutating func sign(
-        _ mark: RecordSignature.Mark, chain: [UInt8], at now: Now
+        _ mark: RecordSignature.Occasion, chain: [UInt8], at now: Now
     ) -> (statement: RecordSignature, signature: [UInt8])? {
         guard let key else { return nil }
         hasBegun = true

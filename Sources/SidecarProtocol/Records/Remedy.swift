@@ -36,7 +36,7 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
         }
 
         /// The port as it would be written in `serves`.
-        fileprivate var served: String { "\(port)" + (flowProtocol == .udp ? "/udp" : "") }
+        fileprivate var portSpecifier: String { "\(port)" + (flowProtocol == .udp ? "/udp" : "") }
     }
 
     /// Creates the advice for a refusal, or returns nil if there is no known fix.
@@ -48,30 +48,30 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
         }
         if refusal.destination == nil {
             guard refusal.rule.hasPrefix(Remedy.noEgress) else { return nil }
-            description = Remedy.egress(refusal)
+            description = Remedy.egressAdvice(refusal)
             return
         }
         guard let destination = refusal.destination else { return nil }
         let port = refusal.port
-        let caller = Remedy.spell(source, from: destination)
+        let caller = Remedy.relativeName(source, from: destination)
         let rule = String(refusal.rule.dropFirst(refusal.rule.hasPrefix("callee: ") ? "callee: ".count : 0))
         switch rule {
         case "no rule in calls":
-            let target = Remedy.spell(destination, from: source) + (port == 0 ? "" : ":\(port)")
+            let target = Remedy.relativeName(destination, from: source) + (port == 0 ? "" : ":\(port)")
             description = "add --call \(target), or calls: [\(target)] to its file"
-        case "no rule in accepts": description = Remedy.add([("accept", caller)], to: destination)
+        case "no rule in accepts": description = Remedy.adviceToAdd([("accept", caller)], to: destination)
         case "not in serves", Remedy.notServed:
-            description = Remedy.serve(refusal, for: source, at: destination)
+            description = Remedy.unservedPortAdvice(refusal, for: source, at: destination)
         case "workload has no name": description = "give the callee a name: --name NAME"
         case Remedy.notRunning:
             description =
                 "start \(destination.name), with --name \(destination.name)"
-                + (port == 0 ? "" : " --serve \(refusal.served)") + " --accept \(caller)"
+                + (port == 0 ? "" : " --serve \(refusal.portSpecifier)") + " --accept \(caller)"
         case Remedy.unknownOrigin: description = "run mesh upgrade on the host of \(destination.name)"
         case Remedy.notReached: description = "see mesh ping \(destination.name) for the cause"
         case Remedy.down: description = "see the output of \(destination.name): nothing listens there"
         default:
-            guard let advice = Remedy.policy(rule, from: source, to: destination, port: port) else {
+            guard let advice = Remedy.policyAdvice(rule, from: source, to: destination, port: port) else {
                 return nil
             }
             description = advice
@@ -82,7 +82,7 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
         _ refusal: RequestRefusal, of request: String, from peer: WorkloadName, to callee: WorkloadName
     ) {
         let way = IngressRoute(from: peer, to: callee, isMarkedOutside: refusal == .noOutsideRule)
-        let caller: String = Remedy.spell(way.isOutside ? .outsideClients : peer, from: callee)
+        let caller: String = Remedy.relativeName(way.isOutside ? .outsideClients : peer, from: callee)
         switch refusal {
         // No advice is needed, because the failure's reason already explains the problem.
         case .failure: return nil
@@ -102,7 +102,9 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
     /// Returns advice to add settings to `callee`, both as flags and as config keys.
     ///
     /// - Parameter lines: each flag's name, without its dashes, and its value.
-    private static func add(_ lines: [(flag: String, value: String)], to callee: WorkloadName) -> String {
+    private static func adviceToAdd(_ lines: [(flag: String, value: String)], to callee: WorkloadName)
+        -> String
+    {
         let flags = lines.map { "--\($0.flag) \($0.value)" }.joined(separator: " ")
         let keys = lines.map { "\($0.flag)s: [\($0.value)]" }.joined(separator: " and ")
         return "add \(flags) to \(callee.name), or \(keys) to the file of \(callee.name)"
@@ -110,16 +112,18 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
 
     /// Returns advice for a port that the callee doesn't serve. A callee without `serves` serves all ports on which it listens,
     /// so adding an entry would close its other ports.
-    private static func serve(_ refusal: Refusal, for source: WorkloadName, at name: WorkloadName) -> String {
+    private static func unservedPortAdvice(
+        _ refusal: Refusal, for source: WorkloadName, at name: WorkloadName
+    ) -> String {
         let port = ServicePort(refusal.port, refusal.flowProtocol)
         // Suggest `any` for a high UDP port, because the kernel chooses a different one each time.
         let needsAny =
             port.protocol == .udp
             && (port.port >= Limits.ephemeralPortsBegin || refusal.callee?.servesDetectedPorts == true)
-        let serve = ("serve", needsAny ? "any" : refusal.served)
-        let accept = ("accept", spell(source, from: name))
+        let serve = ("serve", needsAny ? "any" : refusal.portSpecifier)
+        let accept = ("accept", relativeName(source, from: name))
         guard let callee = refusal.callee else {
-            return add([serve], to: name)
+            return adviceToAdd([serve], to: name)
                 + (port.protocol == .udp
                     ? "" : "; if serves isn't set, the program wasn't listening on that port")
         }
@@ -130,18 +134,19 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
             callee.serves.contains(.any) || callee.isInServedRange(port)
             || callee.serves.isEmpty && port.protocol == .tcp
         let lines = (isFound || callee.serves.contains(port) ? [] : [serve]) + (isAccepted ? [] : [accept])
-        guard lines.isEmpty else { return add(lines, to: name) }
+        guard lines.isEmpty else { return adviceToAdd(lines, to: name) }
         guard isFound, !callee.serves.contains(port) else { return "\(name.name) now serves this port" }
         // Mention the other ports, because the first entry in `serves` turns off port discovery.
         let others = callee.serves.isEmpty ? " and its other ports" : ""
         return "\(name.name) serves the ports it listens on, but wasn't listening on \(port) at the time; a"
-            + " port bound only to 127.0.0.1 needs --serve \(refusal.served)\(others)"
+            + " port bound only to 127.0.0.1 needs --serve \(refusal.portSpecifier)\(others)"
     }
 
     /// Returns advice for a denial by the policy, or nil if there is none.
     ///
     /// - Parameter rule: the rule's text, such as `policy 3 locks[0] shop/web: a reason` or `policy 3 deny[1] "a name"`.
-    private static func policy(_ rule: String, from: WorkloadName, to: WorkloadName, port: UInt16) -> String?
+    private static func policyAdvice(_ rule: String, from: WorkloadName, to: WorkloadName, port: UInt16)
+        -> String?
     {
         let words = rule.split(separator: " ")
         guard words.count > 3, words[0] == "policy" else { return nil }
@@ -161,7 +166,7 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
             + "and run mesh policy apply"
     }
 
-    private static func egress(_ refusal: Refusal) -> String {
+    private static func egressAdvice(_ refusal: Refusal) -> String {
         let line = refusal.port == 0 ? "\(refusal.address):443" : refusal.address
         do throws(ConfigurationError) {
             if let futility = try WorkloadConfiguration.Egress(parsing: line).reasonNeverMatches {
@@ -184,7 +189,7 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
     }
 
     /// Returns `name` as it would be written in the configuration of `owner`: without the namespace if both share it.
-    private static func spell(_ name: WorkloadName, from owner: WorkloadName) -> String {
+    private static func relativeName(_ name: WorkloadName, from owner: WorkloadName) -> String {
         name.namespace == owner.namespace ? name.name : name.description
     }
 
@@ -214,7 +219,9 @@ extension FlowRecord {
     /// Advice on how to allow this refused attempt. Nil if it was allowed, or if there is no known fix.
     package var remedy: Remedy? {
         guard event == .denied || event == .refused || event == .repeated else { return nil }
-        func workload(_ end: End) -> WorkloadName? { (try? SPIFFEIdentity(parsing: end.identity))?.workload }
+        func workload(_ end: Party) -> WorkloadName? {
+            (try? SPIFFEIdentity(parsing: end.identity))?.workload
+        }
         if let request = attempt?.request,
             let callee = workload(destination)
         {

@@ -23,7 +23,7 @@ package struct FlowOpen: Hashable, Sendable {
 }
 
 /// The callee sidecar's report on a connection whose socket was passed to it, and whose bytes it forwarded directly.
-package struct FlowAccount: Hashable, Sendable {
+package struct PassedSocketReport: Hashable, Sendable {
     /// Whether the caller's program had closed its sending direction.
     package var hasCallerEnded: Bool
     /// The time from the caller's first bytes to the first answer.
@@ -36,7 +36,7 @@ package struct FlowAccount: Hashable, Sendable {
 }
 
 /// The ports of a callee that the caller's `calls` lists.
-package enum CallInterest: Hashable, Sendable {
+package enum CalledPorts: Hashable, Sendable {
     case anyPort
     case ports([UInt16])
 }
@@ -103,9 +103,9 @@ package enum ControlFrame: Hashable, Sendable {
     case accepted(StreamID)
     /// The callee refused the stream, or either side aborted it. The stream is closed, and its workload sees a reset.
     case reset(StreamID, CloseReason)
-    case calls(CallInterest)
+    case calls(CalledPorts)
     /// Like `calls`, as a numbered query for the ports on which the program is listening right now.
-    case ask(CallInterest, UInt64)
+    case ask(CalledPorts, UInt64)
     indirect case verdicts(Verdicts)
     /// The sender's policy head (epoch and hash). A matching head renews the lease of all flows in the session.
     case head(PolicyHead)
@@ -117,7 +117,7 @@ package enum ControlFrame: Hashable, Sendable {
     case port(StreamID, UInt16)
     /// The descriptor of the caller's connection accompanies this frame.
     case socket(StreamID)
-    case account(StreamID, FlowAccount)
+    case account(StreamID, PassedSocketReport)
     /// Whether the sender can accept further socket descriptors from callers.
     case borrows(Bool)
     /// Describes the sender's instance, which has its own virtual address.
@@ -166,15 +166,15 @@ extension ControlFrame {
             case .reset: return .reset(stream, try reason(body))
             case .calls:
                 let item = try item(body)
-                let interest = CallInterest(item)
-                return CallInterest.question(item).map { .ask(interest, $0) } ?? .calls(interest)
+                let interest = CalledPorts(item)
+                return CalledPorts.queryNumber(item).map { .ask(interest, $0) } ?? .calls(interest)
             case .verdicts: return .verdicts(try Verdicts(item(body)))
             case .head: return .head(try PolicyHead(frame: item(body)))
             case .policy: return .policy(try PolicyMessage(item(body)))
             case .bundle: return bundle(try item(body))
             case .port: return body.count < 2 ? nil : .port(stream, body.bigEndian(at: 0, as: UInt16.self))
             case .socket: return stream.number == 0 ? .borrows(body.first == 1) : .socket(stream)
-            case .account: return FlowAccount(reading: body).map { .account(stream, $0) }
+            case .account: return PassedSocketReport(reading: body).map { .account(stream, $0) }
             case .instance: return InstanceAddressInfo(parsing: body).map { .instance($0) }
             case .finishesStreams: return .finishesStreams
             case .goodbye: return .goodbye(try reason(body))
@@ -242,7 +242,7 @@ extension FlowOpen {
     }
 }
 
-extension FlowAccount {
+extension PassedSocketReport {
     /// The body of an ACCOUNT frame: a flags byte (1: the caller had closed its direction, 2: there was a response), and the
     /// latency in microseconds (4 bytes).
     fileprivate var encoded: [UInt8] {
@@ -261,7 +261,7 @@ extension FlowAccount {
     }
 }
 
-extension CallInterest {
+extension CalledPorts {
     /// Encodes the ports as a list, or as null for any port. A query number replaces the null, or follows the ports in a nested
     /// list, which earlier versions ignore.
     fileprivate func item(asking number: UInt64?) -> CBOR {
@@ -274,7 +274,7 @@ extension CallInterest {
         }
     }
 
-    fileprivate static func question(_ item: CBOR) -> UInt64? {
+    fileprivate static func queryNumber(_ item: CBOR) -> UInt64? {
         item.asUnsigned ?? item.asArray?.last?.asArray?.first?.asUnsigned
     }
 
@@ -324,7 +324,7 @@ extension Verdicts.Port {
     fileprivate var item: CBOR {
         var row: [CBOR] = [
             .unsigned(UInt64(port.port)), .unsigned(UInt64(port.protocol.rawValue)),
-            .unsigned(UInt64(verdict.rawValue)), .text(rule.cut),
+            .unsigned(UInt64(verdict.rawValue)), .text(rule.truncatedRuleText),
         ]
         if isStarting || http != nil { row.append(.bool(isStarting)) }
         // Put the protocol in a later field if the port is balanced by connection. Earlier releases balance every HTTP port by
@@ -349,7 +349,8 @@ extension Verdicts.Port {
         // Treat an unknown verdict as a denial.
         self.init(
             port: ServicePort(port, known),
-            verdict: UInt8(exactly: raw).flatMap(Verdicts.Verdict.init) ?? .deny, rule: rule.cut,
+            verdict: UInt8(exactly: raw).flatMap(Verdicts.Verdict.init) ?? .deny,
+            rule: rule.truncatedRuleText,
             isStarting: fields.isTrue(4),
             http: known == .tcp ? (fields[7] ?? fields[5])?.asText.flatMap(HTTPProtocol.init) : nil)
         knowsOrigins = http != nil && fields.isTrue(6)
@@ -358,7 +359,7 @@ extension Verdicts.Port {
 }
 
 extension String {
-    fileprivate var cut: String {
+    fileprivate var truncatedRuleText: String {
         guard utf8.count > Limits.ruleTextBytesMaximum else { return self }
         var text = self
         while text.utf8.count > Limits.ruleTextBytesMaximum { text.removeLast() }

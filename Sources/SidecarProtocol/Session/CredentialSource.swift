@@ -10,13 +10,13 @@ package final class CredentialSource {
     /// The replaced credentials that are still usable, newest first.
     package private(set) var replaced: [Credential] = []
 
-    private var answered = AnsweredFlights()
+    private var answered = HandshakeReplayCache()
 
     package init(_ credential: Credential) { current = credential }
 
     /// Records a first handshake message as answered. Returns false if any link of this source has answered it before, which
     /// indicates a replay.
-    func isFirst(_ flight: FirstFlight) -> Bool { answered.insert(flight) }
+    func recordIfNew(_ flight: FirstFlight) -> Bool { answered.insert(flight) }
 
     /// The keys with which a `FirstFlightGate` checks first handshake messages before they reach a session.
     package var firstFlightKeys: FirstFlightKeys {

@@ -17,25 +17,25 @@ package struct FirstFlightGate: Sendable {
         Preamble.byteCount + Preamble.Pattern.xk.messageByteCount + Preamble.tagByteCount
 
     private var keys: FirstFlightKeys
-    private var passed: AnsweredFlights
+    private var passed: HandshakeReplayCache
 
     package init(_ keys: FirstFlightKeys) {
         self.keys = keys
-        passed = AnsweredFlights()
+        passed = HandshakeReplayCache()
     }
 
-    package mutating func use(_ keys: FirstFlightKeys) { self.keys = keys }
+    package mutating func setKeys(_ keys: FirstFlightKeys) { self.keys = keys }
 
     /// Checks a connection's first handshake message.
     ///
     /// - Parameter bytes: all bytes received so far. Any beyond the first message are ignored.
-    package mutating func judge(_ bytes: UnsafeRawBufferPointer) -> Verdict {
+    package mutating func check(_ bytes: UnsafeRawBufferPointer) -> Verdict {
         do throws(SessionError) {
             guard let count = try FirstFlight.byteCount(bytes), count <= bytes.count else {
                 return .incomplete
             }
             let flight = try FirstFlight(parsing: Array(bytes[..<count]))
-            guard keys.fit(flight), passed.insert(flight) else { return .refused }
+            guard keys.hasValidTag(flight), passed.insert(flight) else { return .refused }
             return .passes
         } catch { return .refused }
     }
@@ -43,14 +43,14 @@ package struct FirstFlightGate: Sendable {
 
 /// The keys that verify the tag of a first handshake message, indexed by its pattern, domain and topic.
 package struct FirstFlightKeys: Sendable {
-    private struct Goal: Hashable {
+    private struct Addressee: Hashable {
         let pattern: Preamble.Pattern
         let domain: TrustDomainID
         /// The topic that the message must name, or nil for any topic.
         let topic: TopicID?
     }
 
-    private var tagKeys: [Goal: [[UInt8]]] = [:]
+    private var tagKeys: [Addressee: [[UInt8]]] = [:]
 
     /// Creates an empty key set, which rejects every message.
     package init() {}
@@ -67,13 +67,13 @@ package struct FirstFlightKeys: Sendable {
     package mutating func add(
         _ keys: [[UInt8]], for pattern: Preamble.Pattern, of domain: TrustDomainID, topic: TopicID? = nil
     ) {
-        tagKeys[Goal(pattern: pattern, domain: domain, topic: topic), default: []] += keys
+        tagKeys[Addressee(pattern: pattern, domain: domain, topic: topic), default: []] += keys
     }
 
-    func fit(_ flight: FirstFlight) -> Bool {
+    func hasValidTag(_ flight: FirstFlight) -> Bool {
         let preamble = flight.preamble
         return [preamble.topic, nil].contains { (topic: TopicID?) in
-            let goal = Goal(pattern: preamble.pattern, domain: preamble.domain, topic: topic)
+            let goal = Addressee(pattern: preamble.pattern, domain: preamble.domain, topic: topic)
             return tagKeys[goal]?.contains { flight.isTagged(with: $0) } == true
         }
     }

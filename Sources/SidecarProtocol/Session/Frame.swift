@@ -42,7 +42,7 @@ package enum FrameType: UInt8, Hashable, Sendable {
     case port = 0x82
     /// Accompanies the descriptor of the stream's connection. Used only between sidecars on the same host.
     case socket = 0x83
-    /// The callee sidecar's `FlowAccount` for a stream whose socket was passed to it, sent before it closes the stream.
+    /// The callee sidecar's `PassedSocketReport` for a stream whose socket was passed to it, sent before it closes the stream.
     case account = 0x84
     /// The sender's `InstanceAddressInfo`. A peer that doesn't know it sees the sender at its workload's address.
     case instance = 0x85
@@ -135,7 +135,7 @@ struct PendingFrames {
     }
 
     /// Marks the last record as the final one for the current key, so that later frames are encrypted with the next key.
-    mutating func endKey() { records[records.count - 1].endsKey = true }
+    mutating func markKeyBoundary() { records[records.count - 1].endsKey = true }
 
     mutating func removeAll() {
         bytes.removeAll(keepingCapacity: bytes.capacity <= Self.retainedBytesMaximum)

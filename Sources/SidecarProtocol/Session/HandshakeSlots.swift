@@ -2,7 +2,7 @@
 //
 // Theory of operation
 //
-//   accepted ──▶ silent ──▶ handshaking ──▶ (established: `leave`)
+//   accepted ──▶ silent ──▶ handshaking ──▶ (established: `remove`)
 //
 //   A connection is silent until its first handshake message arrives with a tag that only members of the domain
 //   can compute. A legitimate peer sends it in its first packet, and so is silent for one event loop iteration, or
@@ -73,24 +73,24 @@ package struct HandshakeSlots<Connection: Hashable> {
     package var handshakingCount: Int { handshaking.count }
 
     /// Registers a newly accepted connection, unless its source has exceeded the rate limit.
-    package mutating func enter(
+    package mutating func register(
         _ connection: Connection, from source: ConnectionSource, at now: MonotonicTime
     ) -> Verdict {
-        isInTime(source, at: now)
-            ? .enters(closing: hold(connection, from: source, at: now)) : .tooOften
+        passesRateLimit(source, at: now)
+            ? .enters(closing: addSilent(connection, from: source, at: now)) : .tooOften
     }
 
     /// Gives a slot to a connection that has passed the rate limit and hasn't sent its first handshake message yet.
     ///
     /// - Returns: the connections to evict.
-    package mutating func hold(
+    package mutating func addSilent(
         _ connection: Connection, from source: ConnectionSource, at now: MonotonicTime
     ) -> [Connection] {
         var closing: [Connection] = []
         let share = source.isLoopback ? capacity.silent : capacity.silentOfOneSource
         if shares[source, default: 0] >= share {
             closing += removeOldest(of: source)
-        } else if silent.count >= capacity.silent, let greediest = greediestSource {
+        } else if silent.count >= capacity.silent, let greediest = sourceWithMostConnections {
             closing += removeOldest(of: greediest)
         }
         silent.append(Slot(connection: connection, source: source, since: now))
@@ -124,7 +124,7 @@ package struct HandshakeSlots<Connection: Hashable> {
     }
 
     /// Removes and returns all connections that are still waiting for their first handshake message.
-    package mutating func leaveAll() -> [Connection] {
+    package mutating func removeAllSilent() -> [Connection] {
         defer {
             silent = []
             shares = [:]
@@ -136,7 +136,7 @@ package struct HandshakeSlots<Connection: Hashable> {
     ///
     /// - Returns: whether the connection had a slot.
     @discardableResult
-    package mutating func leave(_ connection: Connection) -> Bool {
+    package mutating func remove(_ connection: Connection) -> Bool {
         if let index = silent.firstIndex(where: { $0.connection == connection }) {
             _ = removeSilent(at: index)
         } else if let index = handshaking.firstIndex(of: connection) {
@@ -160,16 +160,16 @@ package struct HandshakeSlots<Connection: Hashable> {
     }
 
     /// The source with the most silent connections; in a tie, the one with the oldest.
-    private var greediestSource: ConnectionSource? {
+    private var sourceWithMostConnections: ConnectionSource? {
         let most = shares.values.max()
         return silent.first { shares[$0.source] == most }?.source
     }
 
     /// Consumes a token from the source's rate limit. Returns false if the limit is exceeded.
-    package mutating func isInTime(_ source: ConnectionSource, at now: MonotonicTime) -> Bool {
+    package mutating func passesRateLimit(_ source: ConnectionSource, at now: MonotonicTime) -> Bool {
         guard !source.isLoopback else { return true }
         if rates[source] == nil, rates.count >= capacity.sources {
-            sweep(at: now)
+            removeIdleSources(at: now)
             // If the table is still full, admit the connection. So many sources aren't a single-source flood, and the slot limits
             // still apply.
             guard rates.count < capacity.sources else { return true }
@@ -180,7 +180,7 @@ package struct HandshakeSlots<Connection: Hashable> {
 
     /// Removes idle sources from the rate table. This runs at most every 100 ms, because it visits every entry and there may be
     /// many unauthenticated peers.
-    private mutating func sweep(at now: MonotonicTime) {
+    private mutating func removeIdleSources(at now: MonotonicTime) {
         if let sweptAt, now - sweptAt < .milliseconds(100) { return }
         sweptAt = now
         rates = rates.filter { !$0.value.isFull(at: now) }

@@ -39,7 +39,7 @@ package struct HybridAgreement {
 
     /// Encapsulates a secret to the responder's key, puts the ciphertext into the initiator's proof, and returns the secret.
     /// Returns nil unless both sides support ML-KEM.
-    func answer(_ theirs: PeerProof, in own: inout PeerProof) throws(SessionError) -> SecretBytes? {
+    func encapsulate(_ theirs: PeerProof, in own: inout PeerProof) throws(SessionError) -> SecretBytes? {
         guard let key = theirs.encapsulation, let kem = library() else { return nil }
         guard let (ciphertext, secret) = kem.encapsulate(to: key, seed: makeSeed(32)) else {
             throw .handshakePayload(.unexpected(field: "ML-KEM key"))
@@ -49,7 +49,9 @@ package struct HybridAgreement {
     }
 
     /// Decapsulates the shared secret from the initiator's proof, at the responder. Returns nil if ML-KEM isn't in use.
-    static func secret(in theirs: PeerProof, for pair: MLKEM.KeyPair?) throws(SessionError) -> SecretBytes? {
+    static func decapsulateSecret(in theirs: PeerProof, for pair: MLKEM.KeyPair?) throws(SessionError)
+        -> SecretBytes?
+    {
         guard let pair, let ciphertext = theirs.encapsulation else { return nil }
         guard let secret = pair.decapsulate(ciphertext) else {
             throw .handshakePayload(.unexpected(field: "ML-KEM ciphertext"))

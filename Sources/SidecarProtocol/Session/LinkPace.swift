@@ -51,9 +51,11 @@ package struct LinkPace: Sendable {
     /// Whether the connection should use BBR. Once true, it stays true.
     package var wantsBBR: Bool { lossesWithoutQueue >= 2 }
 
-    package func isDue(at now: MonotonicTime) -> Bool { readAt.map { $0 + LinkPace.turn <= now } ?? true }
+    package func isReadingDue(at now: MonotonicTime) -> Bool {
+        readAt.map { $0 + LinkPace.turn <= now } ?? true
+    }
 
-    package mutating func take(_ reading: Reading, at now: MonotonicTime) {
+    package mutating func update(_ reading: Reading, at now: MonotonicTime) {
         // Ignore losses in the first reading, because it doesn't show when they happened.
         let hasLost: Bool = readAt != nil && reading.retransmissions != retransmissions
         readAt = now

@@ -16,7 +16,7 @@
 //   is one encrypted NodeMessage, or is empty as a keepalive.
 //
 //   The session does no I/O. Its owner passes in received bytes, sends the result of `takeOutput`, and calls
-//   `passTime` at `nextDeadline`. A session always terminates by throwing an error. It does so at the latest after
+//   `handleTimers` at `nextDeadline`. A session always terminates by throwing an error. It does so at the latest after
 //   `Limits.rekeyInterval` or when the peer's certificate expires, and the dialling side then reconnects with new keys.
 
 import Identity
@@ -128,7 +128,7 @@ package struct NodeSession {
             var start = 0
             while let unit = try nextUnit(from: start) {
                 start = unit.upperBound
-                if let message = try take(Array(input[unit]), at: now) { messages.append(message) }
+                if let message = try process(Array(input[unit]), at: now) { messages.append(message) }
             }
             input.removeFirst(start)
         } catch {
@@ -160,9 +160,9 @@ package struct NodeSession {
         return (start + 2)..<(start + 2 + length)
     }
 
-    private mutating func take(_ unit: [UInt8], at now: Now) throws(SessionError) -> NodeMessage? {
+    private mutating func process(_ unit: [UInt8], at now: Now) throws(SessionError) -> NodeMessage? {
         switch phase {
-        case .awaitingFirstFlight: try answer(FirstFlight(parsing: unit), at: now)
+        case .awaitingFirstFlight: try respondToFirstFlight(FirstFlight(parsing: unit), at: now)
         case .awaitingMessage2(var state):
             let proof = try read(unit, &state)
             let offered = Preamble.versions
@@ -175,13 +175,13 @@ package struct NodeSession {
         case .awaitingMessage3(var state):
             let proof = try read(unit, &state)
             establish(state, try verify(proof, state, at: now), at: now)
-        case .established: return try open(unit, at: now)
+        case .established: return try decryptRecord(unit, at: now)
         case .failed: break
         }
         return nil
     }
 
-    private mutating func open(_ record: [UInt8], at now: Now) throws(SessionError) -> NodeMessage? {
+    private mutating func decryptRecord(_ record: [UInt8], at now: Now) throws(SessionError) -> NodeMessage? {
         guard allowance.take(at: now.monotonic) else { throw .tooManyRecords }
         guard var opened = transport else { return nil }
         let plaintext: [UInt8]
@@ -234,7 +234,7 @@ package struct NodeSession {
         }
     }
 
-    package mutating func passTime(at now: Now) throws(SessionError) {
+    package mutating func handleTimers(at now: Now) throws(SessionError) {
         let time = now.monotonic
         do throws(SessionError) {
             switch phase {
@@ -263,7 +263,7 @@ package struct NodeSession {
 // MARK: - The handshake
 
 extension NodeSession {
-    private mutating func answer(_ flight: FirstFlight, at now: Now) throws(SessionError) {
+    private mutating func respondToFirstFlight(_ flight: FirstFlight, at now: Now) throws(SessionError) {
         let preamble = flight.preamble
         guard preamble.pattern == .xx else { throw .malformedPreamble }
         guard preamble.domain == credential.bundle.id else { throw .otherDomain }

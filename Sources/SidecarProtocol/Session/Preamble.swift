@@ -10,7 +10,7 @@
 //          56  message 1 of the handshake: 48 bytes (XK, NNpsk0) or 32 (XX)
 //              tag, 16 bytes
 //
-// A peer that connects in response to a callback request sends nothing more. It puts the request's `CallNumber` in the topic
+// A peer that connects in response to a callback request sends nothing more. It puts the request's `CallbackID` in the topic
 // field, and the other end starts the handshake.
 //
 // The first 56 bytes are the handshake's prologue, so changing any of them makes the first encrypted message undecryptable. The

@@ -13,7 +13,7 @@ package struct RecordCiphers: OptionSet, Hashable, Sendable {
     package static var ofThisProcessor: RecordCiphers { NoiseCipher.aesGCM.isAvailable ? .aesGCM : [] }
 
     /// Returns the record cipher to use with a peer that supports `other`: AES-GCM if both sides do, and otherwise ChaChaPoly.
-    func choice(with other: RecordCiphers) -> NoiseCipher {
+    func negotiatedCipher(with other: RecordCiphers) -> NoiseCipher {
         intersection(other).contains(.aesGCM) ? .aesGCM : .chaChaPoly
     }
 }

@@ -3,7 +3,7 @@
 import Identity
 import Primitives
 
-struct SessionClocks {
+struct SessionTimers {
     private let isInitiator: Bool
     /// The time by which the current handshake or rekey must finish.
     private(set) var handshakeDeadline: MonotonicTime?
@@ -27,19 +27,19 @@ struct SessionClocks {
         handshakeDeadline = start + Limits.handshakeTimeout
     }
 
-    mutating func established(at now: MonotonicTime) {
+    mutating func recordEstablished(at now: MonotonicTime) {
         lastHeard = now
-        rekeyed(at: now)
+        recordRekeyFinished(at: now)
     }
 
     /// Starts the rekey timeout after either side has begun a rekey.
-    mutating func rekeyBegan(at now: MonotonicTime) {
+    mutating func recordRekeyStart(at now: MonotonicTime) {
         handshakeDeadline = now + Limits.silenceTimeout
         rekeyDue = nil
     }
 
     /// Schedules the next rekey. The responder waits 60 seconds longer, so that the two sides don't start simultaneously.
-    mutating func rekeyed(at now: MonotonicTime) {
+    mutating func recordRekeyFinished(at now: MonotonicTime) {
         // Discard older measurements, because the path may have changed.
         shortestRoundTrip = shortestSinceRekey ?? shortestRoundTrip
         shortestSinceRekey = nil
@@ -47,7 +47,7 @@ struct SessionClocks {
         rekeyDue = now + Limits.rekeyInterval + (isInitiator ? .seconds(0) : .seconds(60))
     }
 
-    mutating func heard(at now: MonotonicTime) { lastHeard = now }
+    mutating func recordActivity(at now: MonotonicTime) { lastHeard = now }
 
     mutating func nextPing(at now: MonotonicTime) -> UInt64 {
         pingDue = now + Limits.pingDuration
@@ -59,7 +59,7 @@ struct SessionClocks {
 
     /// Returns true, and reschedules, if the due ping can be skipped. HEAD frames already keep an idle session alive, so only
     /// every fourth ping is sent, to measure the round trip.
-    mutating func sparesPing(at now: MonotonicTime) -> Bool {
+    mutating func skipPingIfRedundant(at now: MonotonicTime) -> Bool {
         guard hasSentHead, pinged == nil, now - lastHeard < Limits.pingDuration, sparedPings < 3 else {
             return false
         }
@@ -75,7 +75,7 @@ struct SessionClocks {
 
     /// Records the answer to a ping, and returns whether to measure again immediately. The first ping is always repeated, because
     /// it also waited for the peer's handshake processing.
-    mutating func answered(_ number: UInt64, at now: MonotonicTime) -> Bool {
+    mutating func recordPong(_ number: UInt64, at now: MonotonicTime) -> Bool {
         guard let ping = pinged, ping.number == number else { return false }
         pinged = nil
         let duration = now - ping.at
@@ -87,7 +87,7 @@ struct SessionClocks {
             || number < Self.firstPingsMaximum && Self.doubtfulNanoseconds.contains(shortest.nanoseconds)
     }
 
-    var next: MonotonicTime? {
+    var earliestDeadline: MonotonicTime? {
         var next = handshakeDeadline
         for deadline in [rekeyDue, pingDue] {
             if let deadline { next = min(next ?? deadline, deadline) }
@@ -97,20 +97,22 @@ struct SessionClocks {
 }
 
 extension Session {
-    /// The time at which `passTime` must next be called.
-    package var nextDeadline: MonotonicTime? { isKeyWorn ? clocks.lastHeard : clocks.next }
+    /// The time at which `handleTimers` must next be called.
+    package var nextDeadline: MonotonicTime? {
+        hasReachedKeyLimit ? clocks.lastHeard : clocks.earliestDeadline
+    }
 
     /// Whether the current keys have reached their usage limit, and no rekey is under way.
-    private var isKeyWorn: Bool {
+    private var hasReachedKeyLimit: Bool {
         guard case .idle = rekey, nextSend == nil, nextReceive == nil else { return false }
         let records = rekeyRecordsMaximum
         let blocks = rekeyBlocksMaximum
-        return transport?.send.hasMet(records: records, aesBlocks: blocks) == true
-            || transport?.receive.hasMet(records: records, aesBlocks: blocks) == true
+        return transport?.send.hasReachedLimit(records: records, aesBlocks: blocks) == true
+            || transport?.receive.hasReachedLimit(records: records, aesBlocks: blocks) == true
     }
 
     /// Sends any due ping and starts any due rekey. Throws if the handshake has timed out or the peer has been silent for too long.
-    package func passTime(at now: Now) throws(SessionError) {
+    package func handleTimers(at now: Now) throws(SessionError) {
         let time = now.monotonic
         if let deadline = clocks.handshakeDeadline, deadline <= time {
             phase = .failed
@@ -121,11 +123,11 @@ extension Session {
             phase = .failed
             throw .silence
         }
-        if let due = clocks.pingDue, due <= time, !(streams.isEmpty && clocks.sparesPing(at: time)) {
+        if let due = clocks.pingDue, due <= time, !(streams.isEmpty && clocks.skipPingIfRedundant(at: time)) {
             appendPing(at: time)
         }
         if let due = clocks.rekeyDue, due <= time { beginRekey(at: time) }
-        if isKeyWorn { beginRekey(at: time) }
+        if hasReachedKeyLimit { beginRekey(at: time) }
     }
 
     /// Queues a ping and returns its number, which `SessionEvent.answered` later reports. Returns nil if the session isn't established.
@@ -160,7 +162,7 @@ extension Session {
     ) throws(SessionError) -> SessionEvent {
         guard body.count >= 8 else { throw .malformedFrame(type: FrameType.pong.rawValue) }
         let number = body.bigEndian(at: 0, as: UInt64.self)
-        if clocks.answered(number, at: now) { appendPing(at: now) }
+        if clocks.recordPong(number, at: now) { appendPing(at: now) }
         return .answered(ping: number)
     }
 }

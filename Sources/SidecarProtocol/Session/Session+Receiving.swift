@@ -8,7 +8,7 @@ extension Session {
 
     /// Returns the total length of the first flight, handshake message or record that begins with `start`, or nil if too few
     /// bytes have arrived to tell.
-    package func unitByteCount(_ start: UnsafeRawBufferPointer) throws(SessionError) -> Int? {
+    package func nextMessageByteCount(_ start: UnsafeRawBufferPointer) throws(SessionError) -> Int? {
         if case .awaitingFirstFlight = phase { return try FirstFlight.byteCount(start) }
         guard start.count >= 2 else { return nil }
         let length = Int(start.bigEndian(at: 0, as: UInt16.self))
@@ -21,7 +21,7 @@ extension Session {
     /// Processes one handshake message or record. A record is decrypted into `out`, and `nextEvent` then returns its contents.
     ///
     /// - Parameters:
-    ///   - unit: exactly as many bytes as `unitByteCount` returned.
+    ///   - unit: exactly as many bytes as `nextMessageByteCount` returned.
     ///   - out: a buffer at least as large, or the bytes of `unit` after its length prefix to decrypt in place.
     /// - Returns: the length of the plaintext, or 0 for a handshake message.
     package func receive(
@@ -31,9 +31,9 @@ extension Session {
         do throws(SessionError) {
             switch phase {
             case .established:
-                clocks.heard(at: now.monotonic)
+                clocks.recordActivity(at: now.monotonic)
                 do throws(SessionError) { return try openRecord(unit, into: out) } catch {
-                    sayFarewell(error)
+                    queueGoodbye(error)
                     throw error
                 }
             case .awaitingFirstFlight(let source):
@@ -73,7 +73,7 @@ extension Session {
                 if !events.isEmpty { return events.removeFirst() }
             }
         } catch {
-            sayFarewell(error)
+            queueGoodbye(error)
             phase = .failed
             throw error
         }
@@ -117,7 +117,7 @@ extension Session {
         case .rekeyed: try readRekeyed(isLast: range.upperBound == plaintext.count, at: now)
         case .open where FlowOpen.asksForUnknownProtocol(body):
             // Refuse only this stream, and keep the session open.
-            try begin(header.stream)
+            try registerRemoteStream(header.stream)
             ControlFrame.reset(header.stream, .unreachable).encode(into: &pending)
         case .open, .accepted, .reset, .calls, .verdicts, .head, .policy, .bundle, .instance, .port, .socket,
             .account, .finishesStreams, .goodbye, .state:
@@ -130,7 +130,7 @@ extension Session {
     private func readControl(_ frame: ControlFrame) throws(SessionError) -> SessionEvent? {
         switch frame {
         case .open(let id, let open):
-            try begin(id)
+            try registerRemoteStream(id)
             guard streams.count < Limits.sessionStreamsMaximum else {
                 ControlFrame.reset(id, .limit).encode(into: &pending)
                 return nil
@@ -155,8 +155,8 @@ extension Session {
     }
 
     /// Registers a stream ID that the peer has opened. Throws unless it is higher than the previous one and has the peer's parity.
-    private func begin(_ id: StreamID) throws(SessionError) {
-        guard !isLocal(id), id.number > lastRemoteStream, id.number < .max - 1 else {
+    private func registerRemoteStream(_ id: StreamID) throws(SessionError) {
+        guard !isLocallyInitiated(id), id.number > lastRemoteStream, id.number < .max - 1 else {
             throw .unexpectedStream(id)
         }
         lastRemoteStream = id.number
@@ -166,7 +166,7 @@ extension Session {
     /// was never opened.
     private func stream(_ id: StreamID) throws(SessionError) -> SessionStream? {
         if let stream = streams[id.number] { return stream }
-        let hasBeen = isLocal(id) ? id.number < nextLocalStream : id.number <= lastRemoteStream
+        let hasBeen = isLocallyInitiated(id) ? id.number < nextLocalStream : id.number <= lastRemoteStream
         guard hasBeen, id.number > 0 else { throw .unexpectedStream(id) }
         return nil
     }
@@ -178,9 +178,11 @@ extension Session {
         guard !stream.hasReceivedEnd, !stream.isDatagram else { throw .unexpectedStream(id) }
         guard stream.window.receive(body.count, at: now) else { throw .creditExceeded(id) }
         guard !body.isEmpty else { return nil }
-        arrivals.note(id, at: now)
-        guard let permit = stream.permit else { return hold(stream, body.count) { $0.bytes += body } }
-        guard permit.admitReceived(body.count) else { return refuse(stream, .policy) }
+        arrivals.recordArrival(id, at: now)
+        guard let permit = stream.permit else {
+            return bufferUntilAttached(stream, body.count) { $0.bytes += body }
+        }
+        guard permit.admitReceived(body.count) else { return resetAndReport(stream, .policy) }
         return .data(id, range)
     }
 
@@ -188,7 +190,7 @@ extension Session {
         _ id: StreamID, _ body: UnsafeRawBufferPointer, _ range: Range<Int>, at now: MonotonicTime
     ) throws(SessionError) -> SessionEvent? {
         guard let stream = try stream(id) else { return nil }
-        arrivals.note(id, at: now)
+        arrivals.recordArrival(id, at: now)
         guard stream.isDatagram, body.count <= Limits.datagramBytesMaximum else {
             throw .unexpectedStream(id)
         }
@@ -198,9 +200,9 @@ extension Session {
                 stream.held?.datagrams.removeFirst()
                 counters.datagramsDropped &+= 1
             }
-            return hold(stream, body.count) { $0.datagrams.append(Array(body)) }
+            return bufferUntilAttached(stream, body.count) { $0.datagrams.append(Array(body)) }
         }
-        guard permit.admitReceived(body.count) else { return refuse(stream, .policy) }
+        guard permit.admitReceived(body.count) else { return resetAndReport(stream, .policy) }
         return .datagram(id, range)
     }
 
@@ -208,7 +210,7 @@ extension Session {
         guard let stream = try stream(id) else { return nil }
         guard !stream.hasReceivedEnd else { throw .unexpectedStream(id) }
         stream.hasReceivedEnd = true
-        guard stream.permit != nil else { return hold(stream, 0) { $0.hasEnded = true } }
+        guard stream.permit != nil else { return bufferUntilAttached(stream, 0) { $0.hasEnded = true } }
         if stream.hasEnded { remove(stream) }
         return .end(id)
     }
@@ -227,10 +229,12 @@ extension Session {
 
     /// Buffers data for a stream that isn't attached yet. The receive window limits each stream, and the stream is reset if the
     /// session's total is exceeded.
-    private func hold(
+    private func bufferUntilAttached(
         _ stream: SessionStream, _ count: Int, _ change: (inout HeldPayload) -> Void
     ) -> SessionEvent? {
-        guard heldByteCount + count <= Limits.sessionHeldBytesMaximum else { return refuse(stream, .limit) }
+        guard heldByteCount + count <= Limits.sessionHeldBytesMaximum else {
+            return resetAndReport(stream, .limit)
+        }
         heldByteCount += count
         var held = stream.held ?? HeldPayload()
         stream.held = nil
@@ -239,7 +243,7 @@ extension Session {
         return nil
     }
 
-    private func refuse(_ stream: SessionStream, _ reason: CloseReason) -> SessionEvent {
+    private func resetAndReport(_ stream: SessionStream, _ reason: CloseReason) -> SessionEvent {
         reset(stream.id, reason)
         return .cut(stream.id, reason)
     }

@@ -19,7 +19,7 @@ extension Session {
         // This can fail only for a static key of small order, with which the session couldn't have been established.
         guard let message = try? state.writeMessage(payload: []) else { return }
         rekey = .sentFirst(state, credential)
-        clocks.rekeyBegan(at: now)
+        clocks.recordRekeyStart(at: now)
         pending.append(.rekey1, StreamID(number: 0), message)
     }
 
@@ -34,15 +34,15 @@ extension Session {
             handshakeHash: result.transport.handshakeHash, isInitiator: isInitiator)
         self.peer = peer
         counters.handshakes &+= 1
-        clocks.established(at: now.monotonic)
+        clocks.recordEstablished(at: now.monotonic)
         appendPing(at: now.monotonic)
         events.append(.established(peer))
-        showNewCredential(at: now.monotonic)
+        rekeyIfCredentialChanged(at: now.monotonic)
     }
 
     /// Starts a rekey if the last handshake used an outdated credential, because the peer dialled a replaced key or ours was
     /// renewed during the handshake.
-    private func showNewCredential(at now: MonotonicTime) {
+    private func rekeyIfCredentialChanged(at now: MonotonicTime) {
         guard let own, own.certificate.encoded != credential.certificate.encoded else { return }
         beginRekey(at: now)
     }
@@ -72,7 +72,7 @@ extension Session {
             pending.append(.rekey2, StreamID(number: 0), try state.writeMessage(payload: proof.encoded))
             rekey = .sentSecond(state, offered)
         } catch { throw .handshake(error) }
-        clocks.rekeyBegan(at: now)
+        clocks.recordRekeyStart(at: now)
     }
 
     func readRekey2(_ body: UnsafeRawBufferPointer, at now: Now) throws(SessionError) {
@@ -88,13 +88,13 @@ extension Session {
         let verified = try proof.verified(
             by: bundle, staticKey: peer.staticKey, expected: peer.certificate.subject, at: now.wall)
         var own = PeerProof(credential, versions: versions, ciphers: ciphers)
-        let secret = try hybrid.answer(proof, in: &own)
+        let secret = try hybrid.encapsulate(proof, in: &own)
         let message: [UInt8]
         do { message = try state.writeMessage(payload: own.encoded) } catch { throw .handshake(error) }
         pending.append(.rekey3, StreamID(number: 0), message)
-        pending.endKey()
+        pending.markKeyBoundary()
         let result = HandshakeResult(
-            state, ciphers.choice(with: proof.ciphers), mixing: secret, peer: verified,
+            state, ciphers.negotiatedCipher(with: proof.ciphers), mixing: secret, peer: verified,
             bundle: bundle.sequence, own: credential)
         nextSend = result.transport.send
         rekey = .sentThird(result)
@@ -115,23 +115,23 @@ extension Session {
             by: credential.bundle, staticKey: staticKey, expected: peer.certificate.subject,
             at: now.wall)
         let result = HandshakeResult(
-            state, ciphers.choice(with: proof.ciphers),
-            mixing: try HybridAgreement.secret(in: proof, for: offered), peer: verified,
+            state, ciphers.negotiatedCipher(with: proof.ciphers),
+            mixing: try HybridAgreement.decapsulateSecret(in: proof, for: offered), peer: verified,
             bundle: credential.bundle.sequence, own: own)
         pending.append(.rekeyed)
-        pending.endKey()
+        pending.markKeyBoundary()
         nextSend = result.transport.send
-        renewed(result, at: now)
+        completeRekey(result, at: now)
     }
 
     func readRekeyed(isLast: Bool, at now: Now) throws(SessionError) {
         guard case .sentThird(let result) = rekey, isLast else { throw .unexpectedRekey }
         rekey = .idle
-        renewed(result, at: now)
+        completeRekey(result, at: now)
     }
 
     /// Completes a rekey. The receiving key changes with the next record, and the sending key at the boundary marked in `pending`.
-    private func renewed(_ result: HandshakeResult, at now: Now) {
+    private func completeRekey(_ result: HandshakeResult, at now: Now) {
         guard let peer, let transport else { return }
         nextReceive = result.transport.receive
         self.transport = NoiseTransport(
@@ -144,8 +144,8 @@ extension Session {
             handshakeHash: peer.handshakeHash, isInitiator: isInitiator)
         self.peer = renewed
         counters.handshakes &+= 1
-        clocks.rekeyed(at: now.monotonic)
+        clocks.recordRekeyFinished(at: now.monotonic)
         events.append(.renewed(renewed))
-        showNewCredential(at: now.monotonic)
+        rekeyIfCredentialChanged(at: now.monotonic)
     }
 }

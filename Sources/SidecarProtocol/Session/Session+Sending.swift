@@ -7,7 +7,7 @@ extension Session {
     package static let coalescedBytesMaximum = 2_048
 
     /// Returns the output space that `send` may need for a payload of `count` bytes, including all pending frames.
-    package func room(forPayload count: Int) -> Int {
+    package func requiredCapacity(forPayload count: Int) -> Int {
         let records = count / FrameHeader.bodyBytesMaximum + 1
         return flushByteCount + count + records * Session.recordOverhead
     }
@@ -21,14 +21,14 @@ extension Session {
 
     /// Sends as much of `payload` as the stream's flow-control credit allows.
     ///
-    /// - Parameter out: a buffer of at least `room(forPayload:)` bytes.
+    /// - Parameter out: a buffer of at least `requiredCapacity(forPayload:)` bytes.
     package func send(
         _ payload: UnsafeRawBufferPointer, on id: StreamID, into out: UnsafeMutableRawBufferPointer
     ) throws(SessionError) -> SendOutcome {
         guard isEstablished, let stream = streams[id.number], !stream.hasSentEnd, let permit = stream.permit
         else { return .gone }
         let count = min(payload.count, stream.sendCredit)
-        guard permit.admitSent(count) else { return cut(stream) }
+        guard permit.admitSent(count) else { return resetUnpermittedStream(stream) }
         guard count > 0 else { return .sent(taken: 0, written: 0) }
         stream.sendCredit -= count
         let written = try seal(.data, id, payload.slice(0..<count), into: out)
@@ -37,14 +37,14 @@ extension Session {
 
     /// Sends one complete datagram. Datagrams aren't subject to flow control.
     ///
-    /// - Parameter out: a buffer of at least `room(forPayload:)` bytes.
+    /// - Parameter out: a buffer of at least `requiredCapacity(forPayload:)` bytes.
     package func sendDatagram(
         _ payload: UnsafeRawBufferPointer, on id: StreamID, into out: UnsafeMutableRawBufferPointer
     ) throws(SessionError) -> SendOutcome {
         guard isEstablished, payload.count <= Limits.datagramBytesMaximum,
             let stream = streams[id.number], stream.isDatagram, let permit = stream.permit
         else { return .gone }
-        guard permit.admitSent(payload.count) else { return cut(stream) }
+        guard permit.admitSent(payload.count) else { return resetUnpermittedStream(stream) }
         return .sent(taken: payload.count, written: try seal(.datagram, id, payload, into: out))
     }
 
@@ -109,7 +109,7 @@ extension Session {
 
     /// Queues a final GOODBYE record that tells the peer why the session is closing. Other pending frames are discarded with the
     /// session.
-    func sayFarewell(_ error: SessionError) {
+    func queueGoodbye(_ error: SessionError) {
         guard isEstablished else { return }
         var frames = PendingFrames()
         ControlFrame.goodbye(error.closeReason).encode(into: &frames)
@@ -120,7 +120,7 @@ extension Session {
         if written != nil { rawOutput += record }
     }
 
-    private func cut(_ stream: SessionStream) -> SendOutcome {
+    private func resetUnpermittedStream(_ stream: SessionStream) -> SendOutcome {
         reset(stream.id, .policy)
         return .notPermitted
     }

@@ -75,7 +75,7 @@ package final class Session {
     var pending = PendingFrames()
     var events: [SessionEvent] = []
 
-    var clocks: SessionClocks
+    var clocks: SessionTimers
     package internal(set) var counters = SessionCounters()
 
     /// Creates the dialling side of a session. The first handshake message is immediately ready to be flushed.
@@ -96,7 +96,7 @@ package final class Session {
         self.makeEphemeral = makeEphemeral
         self.ciphers = ciphers
         self.hybrid = hybrid
-        clocks = SessionClocks(start: now.monotonic, isInitiator: true)
+        clocks = SessionTimers(start: now.monotonic, isInitiator: true)
     }
 
     /// Creates the accepting side of a session.
@@ -114,7 +114,7 @@ package final class Session {
         self.ciphers = ciphers
         self.makeEphemeral = makeEphemeral
         self.hybrid = hybrid
-        clocks = SessionClocks(start: now.monotonic, isInitiator: false)
+        clocks = SessionTimers(start: now.monotonic, isInitiator: false)
     }
 
     package var isEstablished: Bool {
@@ -156,7 +156,7 @@ package final class Session {
     package func attach(_ id: StreamID, permit: FlowPermit) -> HeldPayload? {
         guard let stream = streams[id.number], stream.permit == nil else { return nil }
         let held = stream.held ?? HeldPayload()
-        release(stream)
+        discardHeldPayload(stream)
         guard permit.admitReceived(held.byteCount) else {
             reset(id, .policy)
             return nil
@@ -182,13 +182,13 @@ package final class Session {
     }
 
     /// Records that the workload has consumed `count` of the stream's bytes, and returns flow-control credit to the peer when due.
-    package func consumed(_ count: Int, on id: StreamID, at now: MonotonicTime) {
+    package func recordConsumed(_ count: Int, on id: StreamID, at now: MonotonicTime) {
         guard let stream = streams[id.number], !stream.isDatagram, !stream.hasReceivedEnd else { return }
         let growth = stream.window.growth
-        let grant = stream.window.take(
+        let grant = stream.window.consume(
             count, at: now, roundTrip: clocks.shortestRoundTrip,
             growthRoom: Limits.sessionWindowGrowthBytesMaximum - windowGrowth,
-            isAlone: arrivals.isAlone(id, at: now))
+            isAlone: arrivals.isOnlyActiveStream(id, at: now))
         windowGrowth += stream.window.growth - growth
         guard grant > 0 else { return }
         withUnsafeBytes(of: UInt32(truncatingIfNeeded: grant).bigEndian) {
@@ -201,15 +201,15 @@ package final class Session {
         streams[id.number]?.window.waitingByteCount ?? 0
     }
 
-    func isLocal(_ id: StreamID) -> Bool { (id.number & 1 == 1) == isInitiator }
+    func isLocallyInitiated(_ id: StreamID) -> Bool { (id.number & 1 == 1) == isInitiator }
 
     func remove(_ stream: SessionStream) {
-        release(stream)
+        discardHeldPayload(stream)
         windowGrowth -= stream.window.growth
         streams[stream.id.number] = nil
     }
 
-    private func release(_ stream: SessionStream) {
+    private func discardHeldPayload(_ stream: SessionStream) {
         guard let held = stream.held else { return }
         heldByteCount -= held.byteCount
         stream.held = nil

@@ -34,7 +34,7 @@ struct HandshakeResult {
         _ state: HandshakeState, _ cipher: NoiseCipher, mixing secret: SecretBytes?, peer: VerifiedIdentity,
         bundle: UInt64, own: Credential
     ) {
-        transport = state.split(mixing: secret).changed(to: cipher)
+        transport = state.split(mixing: secret).switchingCipher(to: cipher)
         isHybrid = secret != nil
         self.peer = peer
         self.bundle = bundle
@@ -92,10 +92,10 @@ struct InitiatorHandshake {
             by: credential.bundle, staticKey: target.staticKey, expected: .workload(target.workload),
             at: now)
         var own = PeerProof(credential, versions: offered, ciphers: ciphers)
-        let secret = try hybrid.answer(proof, in: &own)
+        let secret = try hybrid.encapsulate(proof, in: &own)
         appendMessage(try writeMessage(own.encoded), to: &output)
         return HandshakeResult(
-            state, ciphers.choice(with: proof.ciphers), mixing: secret, peer: peer,
+            state, ciphers.negotiatedCipher(with: proof.ciphers), mixing: secret, peer: peer,
             bundle: credential.bundle.sequence, own: credential)
     }
 
@@ -131,7 +131,7 @@ struct ResponderHandshake {
         guard highestCommonVersion(preamble.offered, versions) == preamble.chosen else {
             throw .version(chosen: preamble.chosen, peer: preamble.offered)
         }
-        guard credentials.isFirst(flight) else { throw .repeatedFirstFlight }
+        guard credentials.recordIfNew(flight) else { throw .repeatedFirstFlight }
         self.credential = credential
         self.ciphers = ciphers
         bundle = credentials.current.bundle
@@ -156,8 +156,8 @@ struct ResponderHandshake {
         let proof = try PeerProof(parsing: payload)
         let peer = try proof.verified(by: bundle, staticKey: staticKey, expected: nil, at: now)
         return HandshakeResult(
-            state, ciphers.choice(with: proof.ciphers),
-            mixing: try HybridAgreement.secret(in: proof, for: offered), peer: peer,
+            state, ciphers.negotiatedCipher(with: proof.ciphers),
+            mixing: try HybridAgreement.decapsulateSecret(in: proof, for: offered), peer: peer,
             bundle: bundle.sequence, own: credential)
     }
 }

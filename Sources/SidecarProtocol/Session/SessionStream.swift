@@ -54,7 +54,7 @@ struct ReceiveWindow {
     private static let schedulingDelay = MonotonicTime.Duration.milliseconds(2)
 
     /// Returns the maximum window while other streams are active: two round trips' worth of data at one gigabyte per second.
-    private static func sharedMaximum(for roundTrip: MonotonicTime.Duration) -> Int {
+    private static func maximumWhenShared(for roundTrip: MonotonicTime.Duration) -> Int {
         let bytes = 2 * min(Int(clamping: roundTrip.nanoseconds), Limits.streamWindowMaximumBytes / 2)
         return max(bytes, Limits.streamWindowInitialBytes)
     }
@@ -89,7 +89,7 @@ struct ReceiveWindow {
     ///   - growthRoom: the number of bytes by which the session's windows may still grow.
     ///   - isAlone: whether no other stream of the session is receiving.
     /// - Returns: the credit to grant the peer now, or 0 if none is due.
-    mutating func take(
+    mutating func consume(
         _ count: Int, at now: MonotonicTime, roundTrip: MonotonicTime.Duration?, growthRoom: Int,
         isAlone: Bool = false
     ) -> Int {
@@ -99,7 +99,8 @@ struct ReceiveWindow {
         var grant = taken
         taken = 0
         let former = byteCount
-        let maximum = isAlone ? Limits.streamWindowMaximumBytes : roundTrip.map(Self.sharedMaximum) ?? former
+        let maximum =
+            isAlone ? Limits.streamWindowMaximumBytes : roundTrip.map(Self.maximumWhenShared) ?? former
         if byteCount > maximum { byteCount = max(maximum, byteCount - grant) }
         if takenInEpoch >= byteCount {
             let added = max(0, min(byteCount, maximum - byteCount))
@@ -125,14 +126,14 @@ struct StreamArrivals {
     private var last: StreamID?
     private var since = MonotonicTime(nanoseconds: 0)
 
-    mutating func note(_ id: StreamID, at now: MonotonicTime) {
+    mutating func recordArrival(_ id: StreamID, at now: MonotonicTime) {
         if id != last {
             last = id
             since = now
         }
     }
 
-    func isAlone(_ id: StreamID, at now: MonotonicTime) -> Bool {
+    func isOnlyActiveStream(_ id: StreamID, at now: MonotonicTime) -> Bool {
         id == last && now - since >= StreamArrivals.quiet
     }
 }

@@ -66,7 +66,7 @@ final class Dialler {
                 let size = recv(connection, &chunk, chunk.count, 0)
                 guard size > 0 else { return size == 0 ? "closed" : String(cString: strerror(errno)) }
                 received += chunk[..<size]
-                guard let unit = try received.withUnsafeBytes({ try session.unitByteCount($0) }),
+                guard let unit = try received.withUnsafeBytes({ try session.nextMessageByteCount($0) }),
                     received.count >= unit
                 else { continue }
                 var out = [UInt8](repeating: 0, count: unit)

@@ -58,13 +58,13 @@ struct StateMachineFlood {
     ) {
         let now = Now.current().monotonic
         let source = ConnectionSource(IPAddress(v4: 0x0A00_0000 + UInt32(number % 5_000)))
-        guard slots.isInTime(source, at: now) else { return }
+        guard slots.passesRateLimit(source, at: now) else { return }
         // Every eighth peer says nothing, and keeps its slot until it is pushed out.
         guard number % 8 != 0 else {
-            _ = slots.hold(number, from: source, at: now)
+            _ = slots.addSilent(number, from: source, at: now)
             return
         }
-        let verdict = flight.withUnsafeBytes { gate.judge($0) }
+        let verdict = flight.withUnsafeBytes { gate.check($0) }
         precondition(verdict == .refused, "a bogus first flight was answered")
     }
 
@@ -80,7 +80,7 @@ struct StateMachineFlood {
                 dialling: target, credential: credential, hybrid: hybrid, makeEphemeral: ephemeral, at: now)
         else { return nil }
         let callee = Session(accepting: source, hybrid: hybrid, makeEphemeral: ephemeral, at: now)
-        guard pass(caller, callee, now, by: { gate.judge($0) == .passes }),
+        guard pass(caller, callee, now, by: { gate.check($0) == .passes }),
             pass(callee, caller, now), pass(caller, callee, now)
         else { return nil }
         return caller.isEstablished && callee.isEstablished ? caller : nil
@@ -100,7 +100,9 @@ struct StateMachineFlood {
         // The last message of the handshake may have records behind it.
         while at < size {
             let taken = bytes[at..<size].withUnsafeBytes { rest -> Int? in
-                guard let unit = try? receiver.unitByteCount(rest), unit <= rest.count else { return nil }
+                guard let unit = try? receiver.nextMessageByteCount(rest), unit <= rest.count else {
+                    return nil
+                }
                 let bytes = UnsafeRawBufferPointer(rebasing: rest[..<unit])
                 return out.withUnsafeMutableBytes {
                     (try? receiver.receive(bytes, into: $0, at: now)) == nil ? nil : unit

@@ -54,14 +54,14 @@ enum Shape: String, CaseIterable {
     }
 
     /// A flow that the rule of this number is about.
-    func question(_ index: Int) -> PolicyQuestion {
+    func question(_ index: Int) -> PolicyQuery {
         let caller = self == .mixed ? "c\(index % 20_011)" : "c\(index)"
         var from = subject("team\(index % 997)", caller)
         from.labels = self == .mixed ? ["tier": "t\(index % 31)"] : ["team": "t\(index)"]
         var to = subject("shop\(index % 991)", "s\(index)")
         to.version = "\(index % 13)"
         let port = self == .mixed ? 1 + index % 60_013 : 1 + index % 50_000
-        return PolicyQuestion(from: from, to: to, port: ServicePort(UInt16(port), .tcp))
+        return PolicyQuery(from: from, to: to, port: ServicePort(UInt16(port), .tcp))
     }
 
     private func subject(_ namespace: String, _ name: String) -> PolicySubject {
@@ -117,7 +117,7 @@ struct Signer {
         var document = PolicyDocument(
             trustDomain: bundle.id, epoch: 1, issuedAt: Signer.now, mode: .enforce, unmatched: .configs)
         document.rules = (0..<rules).map(shape.rule)
-        return try document.sealed(by: keys, certificate: certificate).encoded
+        return try document.signedWithoutValidation(by: keys, certificate: certificate).encoded
     }
 }
 
@@ -128,7 +128,7 @@ func decide(_ policy: CompiledPolicy, _ shape: Shape, rules: Int, count: Int) ->
     var state: UInt64 = 0x9E37_79B9_7F4A_7C15
     var denied = 0
     // Made before, so that only decisions are timed.
-    let questions = (0..<4096).map { number -> PolicyQuestion in
+    let questions = (0..<4096).map { number -> PolicyQuery in
         state = state &* 6_364_136_223_846_793_005 &+ 1_442_695_040_888_963_407
         let index = Int(state >> 33) % rules
         return shape.question(number % 2 == 0 ? index : rules + index)

@@ -162,7 +162,8 @@ struct PolicyNodeTests {
         let next = try domain.policy(6)
         // Signed by a key that the certificate beside it doesn't name.
         let outsider = SigningKeyPair(seed: [UInt8](repeating: 8, count: 32))
-        let forged = try domain.document(6).sealed(by: outsider, certificate: domain.certificate)
+        let forged = try domain.document(6).signedWithoutValidation(
+            by: outsider, certificate: domain.certificate)
         try refuses(forged.encoded, forged.head, "the policy's signature is invalid")
         // Certified by nobody that the domain knows.
         var contents = domain.certificate.contents

@@ -23,7 +23,7 @@ struct LendingTests {
     func arrive() throws {
         let pair = try LinkPair.established(isLocal: true)
         defer { pair.stop() }
-        #expect(try pair.run { pair.caller.lendsSockets && pair.callee?.lendsSockets == true })
+        #expect(try pair.run { pair.caller.canPassSockets && pair.callee?.canPassSockets == true })
         let count = 3 * Int(MESH_DESCRIPTORS_MAXIMUM) + 1
         let connections = try (0..<count).map { _ in try connection() }
         let ends = (0..<count).map { _ in KeptEnd() }
@@ -33,7 +33,7 @@ struct LendingTests {
                 let id = try #require(
                     pair.caller.openStream(open, permit: linkPermit(), end: KeptEnd()))
                 pair.calleeNotes.ends[id] = ends[index]
-                pair.caller.lend(connection.sidecar, on: id)
+                pair.caller.passSocket(connection.sidecar, on: id)
                 // The descriptor's number may be reused before the socket is sent.
                 close(connection.sidecar)
             }
@@ -58,7 +58,7 @@ struct LendingTests {
         let own = KeptEnd()
         let end = KeptEnd()
         let id = try pair.openStream(to: end, from: own)
-        let account = FlowAccount(hasCallerEnded: true, answerLatency: .milliseconds(7))
+        let account = PassedSocketReport(hasCallerEnded: true, answerLatency: .milliseconds(7))
         try pair.until("the stream is there") { pair.callee?.streamCount == 1 }
         try pair.run {
             pair.callee?.send(.account(id, account))
@@ -75,7 +75,7 @@ struct LendingTests {
         defer { pair.stop() }
         for hasRoom in [false, true] {
             try pair.run { pair.callee?.send(.borrows(hasRoom)) }
-            try pair.until("the caller knows") { pair.caller.lendsSockets == hasRoom }
+            try pair.until("the caller knows") { pair.caller.canPassSockets == hasRoom }
         }
     }
 
@@ -84,7 +84,7 @@ struct LendingTests {
         let pair = try LinkPair.established()
         defer { pair.stop() }
         let id = try pair.openStream(to: KeptEnd(), from: KeptEnd())
-        #expect(try pair.run { !pair.caller.lendsSockets })
+        #expect(try pair.run { !pair.caller.canPassSockets })
         try pair.run { pair.caller.send(.socket(id)) }
         try pair.until("the callee has closed") { !pair.calleeNotes.closed.isEmpty }
         #expect(pair.calleeNotes.closed.first?.0 == .protocolError)

@@ -67,7 +67,7 @@ final class LinkNotes: PeerLinkDelegate {
     var frames: [ControlFrame] = []
     var closed: [(CloseReason, String)] = []
     /// The ends that inbound streams are attached to; others stay as they are.
-    var ends: [StreamID: any StreamEnd] = [:]
+    var ends: [StreamID: any LocalStreamHandler] = [:]
 
     func linkEstablished(_ link: PeerLink, _ peer: SessionPeer) { established.append(peer) }
     func linkRenewed(_ link: PeerLink, _ peer: SessionPeer) { renewed.append(peer) }
@@ -84,14 +84,14 @@ final class LinkNotes: PeerLinkDelegate {
 }
 
 /// A local socket (owner: the event loop; the test only makes it) that keeps what it gets, and takes it at once unless told otherwise.
-final class KeptEnd: StreamEnd, @unchecked Sendable {
+final class KeptEnd: LocalStreamHandler, @unchecked Sendable {
     var bytes: [UInt8] = []
     var datagrams: [[UInt8]] = []
     var hasEnded = false
     var reset: CloseReason?
     /// The test closes them.
     var sockets: [Int32] = []
-    var account: FlowAccount?
+    var account: PassedSocketReport?
     var sendableCount = 0
     var takes: ((Int) -> Void)?
     var whenSendable: (() -> Void)?
@@ -101,10 +101,10 @@ final class KeptEnd: StreamEnd, @unchecked Sendable {
         takes?(bytes.readableBytes)
     }
     func receiveDatagram(_ bytes: ByteBuffer) { datagrams.append(Array(bytes.readableBytesView)) }
-    func receiveEnd() { hasEnded = true }
+    func receiveEndOfStream() { hasEnded = true }
     func receiveReset(_ reason: CloseReason) { reset = reason }
     func receiveSocket(_ descriptor: Int32) { sockets.append(descriptor) }
-    func receiveAccount(_ account: FlowAccount) { self.account = account }
+    func receiveAccount(_ account: PassedSocketReport) { self.account = account }
     func becameSendable() {
         sendableCount += 1
         whenSendable?()
@@ -118,7 +118,7 @@ private final class LinkListener: SocketHandler {
 
     init(_ socket: Int32) { self.socket = socket }
 
-    func ready(_ events: UInt32) {
+    func handleEvents(_ events: UInt32) {
         while let (connection, _) = Socket.accept(from: socket) { accepted(connection) }
     }
 }
@@ -171,7 +171,7 @@ final class LinkPair: @unchecked Sendable {
                     id: .firstAccepted, socket: socket, credentials: self.source, on: self.events,
                     delegate: self.calleeNotes)
             }
-            #expect(self.events.watchAll(SocketEvents.input, of: socket, for: self.listener))
+            #expect(self.events.watchLevelTriggered(SocketEvents.input, of: socket, for: self.listener))
             self.caller = PeerLink.dial(
                 id: LinkID(number: 1), target: target, credential: credential, local: local, on: self.events,
                 delegate: self.callerNotes)
@@ -213,8 +213,8 @@ final class LinkPair: @unchecked Sendable {
                     FlowOpen(port: ServicePort(80, `protocol`), sourcePort: 40_000),
                     permit: linkPermit(), end: own))
             self.calleeNotes.ends[id] = end
-            if end.takes == nil { end.takes = { self.callee?.consumed($0, on: id) } }
-            if own.takes == nil { own.takes = { self.caller.consumed($0, on: id) } }
+            if end.takes == nil { end.takes = { self.callee?.reportConsumed($0, on: id) } }
+            if own.takes == nil { own.takes = { self.caller.reportConsumed($0, on: id) } }
             return id
         }
     }
@@ -223,7 +223,7 @@ final class LinkPair: @unchecked Sendable {
         try? run {
             self.caller.close(.shutdown)
             self.callee?.close(.shutdown)
-            self.events.forget(self.listener.socket)
+            self.events.removeHandler(self.listener.socket)
             close(self.listener.socket)
         }
         try? group.syncShutdownGracefully()

@@ -6,11 +6,11 @@ struct MetricsTextTests {
     @Test("a family has its help, its type and then its samples")
     func families() {
         var text = MetricsText()
-        text.family("a_total", .counter, "Things.") { family in
+        text.addFamily("a_total", .counter, "Things.") { family in
             family.sample([("x", "1"), ("y", "2")], UInt64.max)
             family.sample([], 0)
         }
-        text.single("b", .gauge, "One thing.", -3)
+        text.addSingleSample("b", .gauge, "One thing.", -3)
         #expect(
             text.text == """
                 # HELP a_total Things.
@@ -27,14 +27,14 @@ struct MetricsTextTests {
     @Test("a family without samples is left out")
     func empty() {
         var text = MetricsText()
-        text.family("a_total", .counter, "Things.") { _ in }
+        text.addFamily("a_total", .counter, "Things.") { _ in }
         #expect(text.text.isEmpty)
     }
 
     @Test("label values are escaped")
     func escaping() {
         var text = MetricsText()
-        text.family("a", .gauge, "Things.") { $0.sample([("x", "a\"b\\c\nd")], 1) }
+        text.addFamily("a", .gauge, "Things.") { $0.sample([("x", "a\"b\\c\nd")], 1) }
         #expect(text.text.hasSuffix(#"a{x="a\"b\\c\nd"} 1"# + "\n"))
     }
 }

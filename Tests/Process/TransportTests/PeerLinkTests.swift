@@ -189,7 +189,7 @@ struct PeerLinkTests {
         try pair.until("a window's worth") { far.bytes.count == window }
         try pair.run {
             #expect(near.sendableCount == 0)
-            pair.callee?.consumed(window, on: id)
+            pair.callee?.reportConsumed(window, on: id)
         }
         try pair.until("the rest") { far.bytes.count == window + 10_000 && near.sendableCount == 1 }
     }

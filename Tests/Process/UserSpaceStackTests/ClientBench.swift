@@ -11,8 +11,8 @@ import Workloads
 /// A client on an event loop of its own, on a world's TAP, and what its delegate heard.
 final class ClientBench {
     enum Event: Sendable {
-        case asked(StackQuestionID, to: Endpoint)
-        case opened(CInt, StackQuestionID)
+        case asked(StackConnectionID, to: Endpoint)
+        case opened(CInt, StackConnectionID)
         case received([UInt8], from: Endpoint, to: Endpoint)
         case egress(EgressReport)
         case ended(String)
@@ -79,17 +79,17 @@ final class ClientBench {
 
         func take() -> Event? { events.isEmpty ? nil : events.removeFirst() }
 
-        func stack(_ stack: StackClient, asks id: StackQuestionID, from: Endpoint, to: Endpoint) {
+        func stack(_ stack: StackClient, asks id: StackConnectionID, from: Endpoint, to: Endpoint) {
             events.append(.asked(id, to: to))
         }
         func stack(
-            _ stack: StackClient, opened flow: CInt, for id: StackQuestionID, from: Endpoint, to: Endpoint
+            _ stack: StackClient, opened flow: CInt, for id: StackConnectionID, from: Endpoint, to: Endpoint
         ) { events.append(.opened(flow, id)) }
         func stack(_ stack: StackClient, received datagram: [UInt8], from: Endpoint, to: Endpoint) {
             events.append(.received(datagram, from: from, to: to))
         }
         func stack(_ stack: StackClient, reports egress: EgressReport) { events.append(.egress(egress)) }
-        func stack(_ stack: StackClient, ended id: StackQuestionID, isClean: Bool) {}
+        func stack(_ stack: StackClient, ended id: StackConnectionID, isClean: Bool) {}
         func stack(_ stack: StackClient, counts counters: StackCounters) {}
         func stack(_ stack: StackClient, ended reason: String) { events.append(.ended(reason)) }
     }

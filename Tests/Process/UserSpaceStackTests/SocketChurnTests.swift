@@ -11,8 +11,8 @@ struct SocketChurnTests {
         func changes(closingEvery milliseconds: UInt64) -> [Bool] {
             (0..<500).compactMap { _ in
                 now = now + .milliseconds(milliseconds)
-                churn.closed()
-                return churn.change(at: now)
+                churn.recordClose()
+                return churn.churnTransition(at: now)
             }
         }
         #expect(changes(closingEvery: 20).isEmpty)

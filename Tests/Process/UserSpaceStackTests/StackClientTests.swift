@@ -90,7 +90,7 @@ struct StackClientTests {
         defer { bench.stop() }
         let settled = DispatchSemaphore(value: 0)
         func settles(atMost duration: TimeAmount = .minutes(1)) -> Bool {
-            bench.perform { $0.settle(atMost: duration) { _ in settled.signal() } }
+            bench.perform { $0.measureBacklog(atMost: duration) { _ in settled.signal() } }
             return settled.wait(timeout: .now() + 20) == .success
         }
         #expect(settles())

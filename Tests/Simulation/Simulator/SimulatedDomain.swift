@@ -80,7 +80,8 @@ package struct SimulatedDomain {
         let certificate = CertificateContents(
             kind: .policy, trustDomain: bundle.trustDomain, subject: nil, signingKey: key.publicKey,
             notBefore: now - .seconds(60), notAfter: now + .seconds(86_400), serial: 9)
-        return try! document.sealed(by: key, certificate: try! certificate.signed(by: rootKey))
+        return try! document.signedWithoutValidation(
+            by: key, certificate: try! certificate.signed(by: rootKey))
     }
 
     private mutating func issuer(

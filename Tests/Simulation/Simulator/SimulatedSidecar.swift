@@ -68,7 +68,7 @@ package final class SimulatedSidecar {
     package var relaysInUse: Set<Endpoint> { Set(links.values.filter(\.isEstablished).compactMap(\.relay)) }
 
     package func isUp(_ port: ServicePort) -> Bool {
-        port.areChannels
+        port.isChannelPort
             || core.configuration.serves.contains(port) && !closedPorts.contains(port)
                 && !startingPorts.contains(port)
     }

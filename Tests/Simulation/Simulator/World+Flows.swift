@@ -145,7 +145,7 @@ extension World {
             $0.peers?.matches(other) ?? (other.namespace == own.workload.namespace)
         }
         let isAllowed =
-            flow.port.areChannels
+            flow.port.isChannelPort
             ? isHeard
             : flow.isCaller
                 ? own.calls.contains { $0.target == other && ($0.port ?? flow.port.port) == flow.port.port }

@@ -261,7 +261,7 @@ extension World {
             sidecars[index].lineCount += 1
             if level == .warning || level == .error { sidecars[index].warnings.append(text) }
         case .readPolicy(let bytes, let head):
-            let result = Result { () throws(PolicyError) in try ReadPolicy(canonical: bytes) }
+            let result = Result { () throws(PolicyError) in try ParsedPolicy(canonical: bytes) }
             after(delay()) { $0.hand(.policyRead(result, as: head), to: index) }
         case .persistPolicy, .tellNode, .persistAddresses, .stopped, .allowEgress, .revokeEgress, .lookUp,
             .allowEgressRange, .revokeEgressRange, .openPortProxy, .balancing, .findPorts, .askForCall,

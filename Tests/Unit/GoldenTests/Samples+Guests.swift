@@ -7,7 +7,7 @@ extension Samples {
     mutating func addGuests() throws {
         let names = [try IdentityPattern(parsing: "shop/web", namespace: "", trustDomain: nil)]
         var register = GuestRegister()
-        try register.invite(filled(1), toRun: names, for: .seconds(60), bundle: [4], at: given.time)
+        try register.addToken(filled(1), toRun: names, for: .seconds(60), bundle: [4], at: given.time)
         try add("guest-register", [register], write: { $0.encoded() }, read: GuestRegister.init(canonical:))
         try add(
             "guest-secrets", [[given.secret]], write: GuestRegister.encoded(secrets:),
@@ -17,7 +17,9 @@ extension Samples {
             isForGuests: true)
         try add("guest-token", [token], write: { $0.encoded }, read: JoinToken.init(parsing:))
         let request = TrustRequest(host: "pod", issuerKey: given.issuerKey.publicKey)
-        let issuer = try register.tokens[0].admit(request, to: "a", serial: 1, at: given.time).signed(
+        let issuer = try register.tokens[0].guestCertificateContents(
+            request, to: "a", serial: 1, at: given.time
+        ).signed(
             by: given.issuerKey)
         try add("guest-certificate", [issuer], write: { $0.encoded }, read: Certificate.init(canonical:))
         let guest = KnownGuest(issuer, host: "a", since: given.time)!
@@ -28,11 +30,11 @@ extension Samples {
         ]
         try add("guest-message", messages.map(NodeMessage.guest))
         try add("guest-query", [ClientMessage.inviteGuests(given.secret), .guests(after: [1])])
-        let orders: [HostOrder] = [
+        let orders: [HostAdminRequest] = [
             .inviteGuests(proof: filled(1), names: names, for: .seconds(60)),
             .cancelGuests(tokenID: guest.tokenID),
         ]
-        try add("guest-order", orders, write: { $0.encoded() }, read: HostOrder.init(canonical:))
+        try add("guest-order", orders, write: { $0.encoded() }, read: HostAdminRequest.init(canonical:))
         var beside = WorkloadConfiguration(workload: try WorkloadName(namespace: "shop", name: "web"))
         beside.isBeside = true
         try add("beside-config", [beside])
@@ -73,10 +75,10 @@ extension Samples {
         ]
         try add("guest-token-message", messages.map(NodeMessage.guest))
         try add("guest-token-query", [ClientMessage.inviteGuests(given.secret, addresses: [address.value])])
-        let orders: [HostOrder] = [
+        let orders: [HostAdminRequest] = [
             .shareGuestToken(tokenID: terms.id, verifier: key.publicKey, addresses: [address]),
             .certifyGuest(token: [1], request: [2]),
         ]
-        try add("guest-token-order", orders, write: { $0.encoded() }, read: HostOrder.init(canonical:))
+        try add("guest-token-order", orders, write: { $0.encoded() }, read: HostAdminRequest.init(canonical:))
     }
 }

@@ -14,8 +14,8 @@ extension Samples {
 
     mutating func addNodeMessages() throws {
         let given = given
-        let number = CallNumber(filled(1, 16))!
-        let route = CallRoute(
+        let number = CallbackID(filled(1, 16))!
+        let route = RoutedCallbackRequest(
             number: number, callee: given.instance, issuerKeyID: filled(2, 16), sealed: [3], hops: 1)
         let registration = NodeRegistration(
             announcements: [[1]], leaf: [2], issuer: [3], tombstone: [4], instanceDirectory: "/run/i",
@@ -27,7 +27,7 @@ extension Samples {
             .zone(Zone("east")), .unknown(kind: 999),
         ]
         try add("client-message", requests)
-        let reach: [ReachMessage] = [
+        let reach: [ReachabilityMessage] = [
             .request(route), .requested(sealed: [1], issuerKeyID: filled(2, 16), endpoints: [given.endpoint]),
             .relayMe(
                 [RelayedCallee(topic: given.topic, tagKey: filled(1), instance: given.instance)], isAll: true),
@@ -43,7 +43,7 @@ extension Samples {
         try add(
             "call-request",
             [
-                CallRequest(
+                CallbackRequest(
                     number: number, callee: given.instance, endpoints: [given.endpoint], time: given.time)
             ],
             write: {
@@ -52,7 +52,8 @@ extension Samples {
                     ephemeral: X25519KeyPair(secret: filled(1)))
             },
             read: {
-                try CallRequest.opened($0, by: [given.staticKey], trusting: given.bundle, at: given.time).0
+                try CallbackRequest.opened($0, by: [given.staticKey], trusting: given.bundle, at: given.time)
+                    .0
             })
         let nodes = [
             DHTEndpoint(compact: [127, 0, 0, 1, 0, 80])!, DHTEndpoint(compact: filled(0, 15) + [1, 0, 81])!,
@@ -125,16 +126,18 @@ extension Samples {
         }
         try add(
             "known-hosts",
-            hosts.map { host in with(KnownHosts(domain: given.bundle.id)) { _ = $0.saw(host) } }, by: \.hosts,
+            hosts.map { host in with(KnownHosts(domain: given.bundle.id)) { _ = $0.recordSighting(host) } },
+            by: \.hosts,
             write: { $0.encoded() }, read: KnownHosts.init(canonical:))
         let memories = bareAndFull(
-            SavedMemory(given.instance, .init(incarnation: 1, until: given.now.monotonic), at: given.now)
+            SavedInstanceRecord(
+                given.instance, .init(incarnation: 1, until: given.now.monotonic), at: given.now)
         ) {
             $0.tombstone = .init(bytes: [1], leaf: [2], issuer: [3])
         }
         try add(
             "saved-memory", memories, write: { $0.encoded() },
-            read: { try SavedMemory.list($0).memories.first })
+            read: { try SavedInstanceRecord.decodeList($0).memories.first })
         let addresses = bareAndFull(VirtualAddresses(domain: given.bundle.id, own: given.web)) {
             _ = $0.assign(given.database)
             _ = $0.assign(given.database, version: VersionPrefix("1")!)

@@ -75,7 +75,7 @@ extension Samples {
 
     mutating func addJoining() throws {
         let given = given
-        let orders: [HostOrder] = [
+        let orders: [HostAdminRequest] = [
             .invite(proof: filled(1), names: [], for: .seconds(60)),
             .invite(proof: filled(1), names: [.everything], for: .seconds(60), hosts: 2, manages: true),
             .admit(proof: filled(1), JoinRequest(request: [2], time: given.time)), .renewal, .operating,
@@ -88,7 +88,7 @@ extension Samples {
         try add(
             "renewal-request", [JoinRequest(request: [2], time: given.time, former: [3])],
             write: { $0.encoded() }, read: JoinRequest.init(canonical:))
-        let replies: [HostReply] = [
+        let replies: [HostAdminReply] = [
             .done, .admitted(.refused("no")), .admitted(.admitted(given.grant, by: "a")),
             .admitted(.admitted(given.grant, by: "a", manages: true), isLast: true), .request([1]),
             .certificate([2]), .refused("no"),
@@ -110,18 +110,18 @@ extension Samples {
             names: [.everything], until: end, places: 3, joined: hosts, manages: true, bundle: [4])
         try add(
             "issuer-invitations", [register], by: { $0.invitations.mapValues(\.joined) },
-            write: { $0.invitations(in: "boot", at: given.now) ?? [] },
+            write: { $0.encodedInvitations(in: "boot", at: given.now) ?? [] },
             read: { bytes in
-                try with(HostRegister()) { try $0.take(invitations: bytes, in: "boot", at: given.now) }
+                try with(HostRegister()) { try $0.load(invitations: bytes, in: "boot", at: given.now) }
             })
         try add(
             "node-invitations",
-            [[SavedInvitation(given.secret, until: InvitationEnd(end, in: "boot", at: given.now))]],
-            write: SavedInvitation.encoded, read: SavedInvitation.list)
+            [[SavedInvitation(given.secret, until: InvitationExpiry(end, in: "boot", at: given.now))]],
+            write: SavedInvitation.encoded, read: SavedInvitation.decodeList)
         try add(
             "backup-label",
             [
-                BackupLabel(
+                HostBackupHeader(
                     made: given.time, identity: given.grant, endpoints: [given.endpoint], nodeFile: [1],
                     isShared: true)
             ])
@@ -168,13 +168,17 @@ extension Samples {
         let certificate = try given.contents(.policy, given.operatorKey).signed(by: given.rootKey)
         try add(
             "policy", documents,
-            write: { try $0.sealed(by: given.operatorKey, certificate: certificate).encoded },
+            write: {
+                try $0.signedWithoutValidation(by: given.operatorKey, certificate: certificate).encoded
+            },
             read: { try SignedPolicy(canonical: $0).document })
         let requests = try RequestRule.list(["GET /a/*"])
         try add(
             "policy-with-requests",
             [with(document) { $0.requestRules = [with(rules[0]) { $0.requests = requests }] }],
-            write: { try $0.sealed(by: given.operatorKey, certificate: certificate).encoded },
+            write: {
+                try $0.signedWithoutValidation(by: given.operatorKey, certificate: certificate).encoded
+            },
             read: { try SignedPolicy(canonical: $0).document })
         try add(
             "beacon", [given.time],
@@ -193,6 +197,6 @@ extension TrustGrant: CanonicalFormat {}
 extension IssuerAnswer: CanonicalFormat {}
 extension IssuerGrant: CanonicalFormat {}
 extension SavedPolicyHead: CanonicalFormat {}
-extension HostOrder: CanonicalFormat {}
-extension HostReply: CanonicalFormat {}
-extension BackupLabel: CanonicalFormat {}
+extension HostAdminRequest: CanonicalFormat {}
+extension HostAdminReply: CanonicalFormat {}
+extension HostBackupHeader: CanonicalFormat {}

@@ -59,11 +59,13 @@ package struct CanaryPair: Sendable {
                     discoveryKey: discoveryKey), configuration: configuration, withdrawn: withdrawn)
         }
         caller = try canary(
-            names.caller, 3, CanaryPair.calls(names, [CanaryPair.port.port, CanaryPair.otherPort]),
-            withdrawn: CanaryPair.calls(names, [CanaryPair.otherPort]))
+            names.caller, 3,
+            CanaryPair.callerConfiguration(names, [CanaryPair.port.port, CanaryPair.otherPort]),
+            withdrawn: CanaryPair.callerConfiguration(names, [CanaryPair.otherPort]))
         callee = try canary(
-            names.callee, 6, CanaryPair.serves(names, [CanaryPair.port.port, CanaryPair.otherPort]),
-            withdrawn: CanaryPair.serves(names, [CanaryPair.otherPort]))
+            names.callee, 6,
+            CanaryPair.calleeConfiguration(names, [CanaryPair.port.port, CanaryPair.otherPort]),
+            withdrawn: CanaryPair.calleeConfiguration(names, [CanaryPair.otherPort]))
     }
 
     private static let domain = "drill"
@@ -75,7 +77,7 @@ package struct CanaryPair: Sendable {
         return (caller, callee)
     }
 
-    private static func calls(
+    private static func callerConfiguration(
         _ names: (caller: WorkloadName, callee: WorkloadName), _ ports: [UInt16]
     ) -> WorkloadConfiguration {
         var configuration = WorkloadConfiguration(workload: names.caller)
@@ -83,7 +85,7 @@ package struct CanaryPair: Sendable {
         return configuration
     }
 
-    private static func serves(
+    private static func calleeConfiguration(
         _ names: (caller: WorkloadName, callee: WorkloadName), _ ports: [UInt16]
     ) -> WorkloadConfiguration {
         var configuration = WorkloadConfiguration(workload: names.callee)

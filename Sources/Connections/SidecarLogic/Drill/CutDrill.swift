@@ -24,7 +24,7 @@ package struct CutDrill: Sendable {
         case wait
         /// Open this number of canary flows.
         case open(Int)
-        /// Withdraw the permission on this side, calling `withdrew` immediately beforehand.
+        /// Withdraw the permission on this side, calling `recordWithdrawal` immediately beforehand.
         case withdraw(Side)
         /// Restore the permission.
         case restore(Side)
@@ -66,9 +66,9 @@ package struct CutDrill: Sendable {
 
     // MARK: Events
 
-    package mutating func opened(_ flow: UInt64) { canaries[flow] = Canary() }
+    package mutating func recordOpen(_ flow: UInt64) { canaries[flow] = Canary() }
 
-    package mutating func moved(_ count: Int, flow: UInt64, at side: Side, _ now: MonotonicTime) {
+    package mutating func recordTransfer(_ count: Int, flow: UInt64, at side: Side, _ now: MonotonicTime) {
         guard canaries[flow] != nil else { return }
         if canaries[flow]?.cutAt[side.rawValue] != nil {
             bytesAfterCut &+= UInt64(truncatingIfNeeded: count)
@@ -77,19 +77,20 @@ package struct CutDrill: Sendable {
         canaries[flow]?.lastByte = now
     }
 
-    package mutating func cut(_ flow: UInt64, at side: Side, _ now: MonotonicTime) {
+    package mutating func recordCut(_ flow: UInt64, at side: Side, _ now: MonotonicTime) {
         if canaries[flow]?.cutAt[side.rawValue] == nil { canaries[flow]?.cutAt[side.rawValue] = now }
     }
 
     /// Records the time of a withdrawal. Call this immediately before withdrawing the permission.
-    package mutating func withdrew(at now: MonotonicTime) { enter(.withdrawn(now), at: now) }
+    package mutating func recordWithdrawal(at now: MonotonicTime) { enter(.withdrawn(now), at: now) }
 
     // MARK: Choosing the next step
 
     /// Returns the next step of the drill. `isPermitted` is whether the caller currently knows that it may open the flows.
-    package mutating func next(isPermitted: Bool, at now: MonotonicTime) -> Step {
+    package mutating func nextStep(isPermitted: Bool, at now: MonotonicTime) -> Step {
         guard now - phaseStart < Limits.drillTimeout else {
-            return .fail("the canary flows were \(what) within \(Limits.drillTimeout.milliseconds) ms")
+            return .fail(
+                "the canary flows were \(timeoutDescription) within \(Limits.drillTimeout.milliseconds) ms")
         }
         switch phase {
         case .preparing:
@@ -110,7 +111,7 @@ package struct CutDrill: Sendable {
         case .flowing(let end): return end <= now ? .withdraw(side) : .wait
         case .withdrawn(let start):
             guard canaries.values.allSatisfy({ !$0.cutAt.contains(nil) }) else { return .wait }
-            take(since: start)
+            collectSamples(since: start)
             enter(.quiet(until: now + CutDrill.quiet), at: now)
             return .wait
         case .quiet(let end):
@@ -130,7 +131,7 @@ package struct CutDrill: Sendable {
         phaseStart = now
     }
 
-    private mutating func take(since start: MonotonicTime) {
+    private mutating func collectSamples(since start: MonotonicTime) {
         for canary in canaries.values {
             let end = canary.cutAt.compactMap { $0 }.max() ?? start
             samples.append((end - start).nanoseconds)
@@ -138,7 +139,7 @@ package struct CutDrill: Sendable {
         }
     }
 
-    private var what: String {
+    private var timeoutDescription: String {
         switch phase {
         case .preparing: "not permitted"
         case .opening: "not open"
@@ -150,7 +151,7 @@ package struct CutDrill: Sendable {
 }
 
 /// Order statistics of a drill's samples.
-package struct DrillFigures: Hashable, Sendable {
+package struct DrillStatistics: Hashable, Sendable {
     package let samples: Int
     /// The median in nanoseconds. Percentiles use the nearest-rank method, so each is an actual sample.
     package let p50: UInt64

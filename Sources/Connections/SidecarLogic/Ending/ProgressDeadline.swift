@@ -38,7 +38,7 @@ package struct ProgressDeadline: Sendable {
     }
 
     /// Returns the delay until the next check, which grows while there is no progress.
-    package func pause(at now: MonotonicTime) -> MonotonicTime.Duration {
+    package func nextCheckDelay(at now: MonotonicTime) -> MonotonicTime.Duration {
         let tenth = MonotonicTime.Duration(nanoseconds: (now - progressAt).nanoseconds / 10)
         return min(max(tenth, .milliseconds(2)), .milliseconds(100))
     }

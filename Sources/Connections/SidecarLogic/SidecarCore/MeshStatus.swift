@@ -71,18 +71,19 @@ extension SidecarCore {
     package var status: MeshStatus {
         MeshStatus(
             peers: links.keys.sorted().compactMap(peerStatus),
-            calls: callees.keys.sorted().filter { !isSibling($0) || hasVerdicts($0) }.map(callStatus),
+            calls: callees.keys.sorted().filter { !isOwnReplicatedWorkload($0) || hasVerdicts($0) }.map(
+                callStatus),
             flowCount: flows.count, policy: policyStatus)
     }
 
     private var policyStatus: MeshStatus.Policy? {
         guard let head = policyHead else { return nil }
-        let document = exchange?.store.leading?.document
+        let document = exchange?.store.highestValidPolicy?.document
         return .init(
             head: head, mode: document?.mode, ruleCount: document?.ruleCount ?? 0,
-            isFrozen: exchange?.store.isFrozen ?? false, isBehind: authorizer.isBehind,
-            isOwnRevoked: authorizer.isOwnRevoked,
-            asksForBeacons: authorizer.policy?.asksForBeacons ?? false,
+            isFrozen: exchange?.store.hasConflict ?? false, isBehind: authorizer.lacksRequiredPolicy,
+            isOwnRevoked: authorizer.isOwnCertificateRevoked,
+            asksForBeacons: authorizer.policy?.requiresBeacons ?? false,
             freshUntil: authorizer.policy?.freshUntil)
     }
 

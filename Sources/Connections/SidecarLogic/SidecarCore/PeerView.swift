@@ -76,9 +76,9 @@ extension SidecarCore {
             instances: asked.instances(of: name), unconnected: asked.unconnectedInstances(of: name),
             isSettled: callee?.isSettled ?? true,
             outbound: isStated ? link.map { asked.outboundPorts(of: name, on: $0) } : nil,
-            inbound: serves.sorted().map { port in
+            inbound: servedPorts.sorted().map { port in
                 let decision =
-                    link.map { asked.decide(.inbound, name, port, on: $0) }
+                    link.map { asked.authorizeFlow(.inbound, name, port, on: $0) }
                     ?? authorizer.mayServe(name, port: port)
                 return PeerView.Port(
                     port: port, verdict: decision.isAllowed ? .allow : .deny, rule: decision.rule)
@@ -90,14 +90,14 @@ extension SidecarCore {
         return PeerView.Session(
             link: id, isInitiator: session.isInitiator, age: now.monotonic - link.establishedAt,
             certificate: session.certificate, flowCount: link.flows.count,
-            isHeadEqual: link.peer?.head.map(authorizer.heads.contains) ?? false, path: link.path,
+            isHeadEqual: link.peer?.head.map(authorizer.policyHeads.contains) ?? false, path: link.path,
             obstacle: link.obstacle)
     }
 
     /// Returns the callee's access decision for each port, overridden by any local denial.
     private func outboundPorts(of name: WorkloadName, on link: LinkID) -> [PeerView.Port] {
         (links[link]?.verdicts?.ports ?? []).map { stated in
-            let decision = decide(.outbound, name, stated.port, on: link)
+            let decision = authorizeFlow(.outbound, name, stated.port, on: link)
             return PeerView.Port(
                 port: stated.port, verdict: decision.isAllowed ? stated.verdict : .deny,
                 rule: decision.isAllowed ? "\(decision.rule); callee: \(stated.rule)" : decision.rule)

@@ -12,18 +12,18 @@ extension SidecarCore {
         previousStaticKey = self.credential?.staticKey
         self.credential = credential
         renewalProblem = nil
-        adoptFloor(of: credential, isFirst: isFirst)
+        adoptMinimumPolicy(of: credential, isFirst: isFirst)
         updateEgressForRevocation()
-        armOwnTimers()
+        scheduleCertificateTimers()
         if isOtherBundle { verifyPeers() }
         if isFirst {
             initializeAddresses(in: credential.bundle.id)
-            openCallees()
+            setUpCallees()
             if configuration.hasState {
                 effects.append(.listen(ranges.own.stateEndpoint.address, MeshRange.statePort))
             }
-            if wantsIPv6 { openIPv6() }
-            allowLiterals()
+            if wantsIPv6 { enableIPv6() }
+            allowLiteralEgressAddresses()
         }
         for name in callees.keys.sorted() { subscribe(to: name) }
         subscribeToReplicas()
@@ -31,7 +31,7 @@ extension SidecarCore {
         // Resubscribe after a trust bundle change, because hosts may have announced workloads under root certificates that
         // weren't known before.
         if isOtherBundle, !isFirst { resubscribe() }
-        redecide()
+        reauthorizeFlows()
         register()
         sendAllVerdicts()
         for id in links.keys.sorted() { sendPolicyHeads(on: id) }
@@ -58,7 +58,7 @@ extension SidecarCore {
         let isElsewhere = !self.endpoints.addresses.isEmpty && self.endpoints.addresses != places.addresses
         self.endpoints = places
         register()
-        if isElsewhere { hostMoved() }
+        if isElsewhere { handleHostAddressChange() }
     }
 
     /// Registers this instance's certificates and announcements with the node, along with the tombstone that withdraws them.
@@ -77,7 +77,8 @@ extension SidecarCore {
     }
 
     private var topicsToAnnounceOn: [String] {
-        guard configuration.isNamed, !endpoints.all.isEmpty, !authorizer.isOwnRevoked, !isDraining else {
+        guard configuration.isNamed, !endpoints.all.isEmpty, !authorizer.isOwnCertificateRevoked, !isDraining
+        else {
             return []
         }
         return
@@ -95,20 +96,20 @@ extension SidecarCore {
             timeToLive: min(Limits.announcementLife, left),
             endpoints: Array(endpoints.all.prefix(Limits.announcementEndpointsMaximum)),
             versions: Limits.wireVersions)
-        announcement.mark(relays: endpoints.relays)
+        announcement.set(relays: endpoints.relays)
         if topic == TopicName.channels(configuration.workload.namespace) {
             announcement.mark(subscribes: configuration.subscribes, key: credential.discoveryKey)
         }
-        if topic == TopicName.service(configuration.workload) { announcement.mark(tag: statement?.tag) }
-        announcement.mark(zone: endpoints.zone)
+        if topic == TopicName.service(configuration.workload) { announcement.set(tag: statement?.tag) }
+        announcement.set(zone: endpoints.zone)
         // If the announcement is too large, drop the zone first and then, if it has an instance tag, the last endpoints.
         while true {
             do { return try announcement.signed(by: credential.signingKey) } catch {
                 if announcement.zone != nil {
-                    announcement.mark(zone: nil)
+                    announcement.set(zone: nil)
                 } else if announcement.tag != nil, announcement.endpoints.count > 1 {
                     announcement.endpoints.removeLast()
-                    announcement.mark(relays: endpoints.relays)
+                    announcement.set(relays: endpoints.relays)
                 } else {
                     log(.error, "cannot announce this instance: \(error)")
                     return nil
@@ -135,7 +136,7 @@ extension SidecarCore {
             }
         }
         for id in flows.keys.sorted() { cut(id, .shutdown, notifyPeer: true) }
-        recordRepetitions()
+        recordRepeatedRefusals()
         if !isDraining { withdraw() }
         isStopping = true
         for name in callees.keys.sorted() { refreshListeners(of: name) }

@@ -54,7 +54,7 @@ extension SidecarCore {
         case .state(let state):
             balancing.state = state
             if state != .running { balancing.routes = [:] }
-            for name in callees.keys.sorted() { placeWaiting(for: name) }
+            for name in callees.keys.sorted() { routeWaitingFlows(for: name) }
         case .upstreamRequested(let id, let connection, let preferred):
             openUpstream(id, for: connection, preferred: preferred)
         case .summary(let summary, let route): add(summary, route: route)
@@ -76,7 +76,7 @@ extension SidecarCore {
 
     /// Diverts a flow that is about to start on `link` to the HTTP process, if its requests can be balanced. Returns whether the
     /// flow was handed over or queued until the process starts.
-    mutating func balance(_ id: FlowHandle, _ flow: Flow, on link: LinkID) -> Bool {
+    mutating func divertToBalancer(_ id: FlowHandle, _ flow: Flow, on link: LinkID) -> Bool {
         guard balancing.state != .unavailable, flow.route.connection == nil,
             let verdict = verdict(flow.port, on: link), verdict.http != nil, !verdict.balancesByConnection,
             verdict.verdict == .allow, flow.publication.map({ $0.header == .none }) ?? true, !isDraining
@@ -90,7 +90,9 @@ extension SidecarCore {
         let key = RouteKey(flow)
         if balancing.routes[key] == nil {
             balancing.lastRoute += 1
-            balancing.routes[key] = (balancing.lastRoute, RequestRoute(point: nextPoint(of: flow.workload)))
+            balancing.routes[key] = (
+                balancing.lastRoute, RequestRoute(point: nextSplitPoint(of: flow.workload))
+            )
         }
         updateRoute(key)
         guard let entry = balancing.routes[key], !entry.route.instances.isEmpty else { return false }
@@ -116,11 +118,13 @@ extension SidecarCore {
         flow.route = FlowRoute(subset: flow.route.subset, connection: connection, preferred: preferred)
         // Fail the request immediately if the callee has no session and none is expected, because a new connection would be
         // refused too.
-        guard !sessions(of: flow.workload, in: flow.route.subset).isEmpty || isAwaited(flow, of: callee)
+        guard
+            !sessions(of: flow.workload, in: flow.route.subset).isEmpty
+                || isPortBeingReplaced(flow, of: callee)
         else {
             return effects.append(.cut(id, .unreachable))
         }
-        begin(id, flow)
+        routeOutboundFlow(id, flow)
     }
 
     /// Returns the instance that the HTTP process has chosen, if it can take the flow.
@@ -134,14 +138,15 @@ extension SidecarCore {
 
     /// Closes a balanced connection if one of its upstream flows has lost its authorization, because the connection may still
     /// buffer bytes from that flow.
-    mutating func upstreamEnded(of connection: FlowHandle, _ reason: CloseReason) {
+    mutating func handleUpstreamClosed(of connection: FlowHandle, _ reason: CloseReason) {
         switch reason {
-        case .policy, .expiry, .revocation, .untrusted, .lock, .freshness: cutBalanced(connection, reason)
+        case .policy, .expiry, .revocation, .untrusted, .lock, .freshness:
+            cutBalancedConnection(connection, reason)
         default: break
         }
     }
 
-    mutating func cutBalanced(_ id: FlowHandle, _ reason: CloseReason) {
+    mutating func cutBalancedConnection(_ id: FlowHandle, _ reason: CloseReason) {
         if balancing.connections.removeValue(forKey: id) != nil { effects.append(.cut(id, reason)) }
     }
 
@@ -165,7 +170,9 @@ extension SidecarCore {
     private mutating func updateRoute(_ key: RouteKey) {
         guard let (number, old) = balancing.routes[key] else { return }
         var route: RequestRoute = old
-        route.instances = sessions(of: key.workload, in: key.subset).compactMap { instance(at: $0, key.port) }
+        route.instances = sessions(of: key.workload, in: key.subset).compactMap {
+            routeInstance(at: $0, key.port)
+        }
         route.split = key.subset?.isVersion == true ? nil : splits[key.workload]?.split
         if route.instances.isEmpty, !balancing.connections.values.contains(where: { RouteKey($0) == key }) {
             balancing.routes[key] = nil
@@ -176,7 +183,7 @@ extension SidecarCore {
         }
     }
 
-    private mutating func instance(at id: LinkID, _ port: ServicePort) -> RequestRoute.Instance? {
+    private mutating func routeInstance(at id: LinkID, _ port: ServicePort) -> RequestRoute.Instance? {
         let state: RequestRoute.State
         switch availability(port, on: id) {
         case nil, .denied?: return nil

@@ -18,7 +18,7 @@ import Workloads
 extension SidecarCore {
     /// An instance of another workload that subscribes to channels.
     struct Subscriber {
-        var provider: Provider
+        var provider: AnnouncedInstance
         /// The most recent dial, which may have finished.
         var link: LinkID?
         var flow: FlowHandle?
@@ -65,11 +65,11 @@ extension SidecarCore {
         if isNodeConnected {
             let gone = known.keys.filter { wanted[$0] == nil }
             let new = wanted.keys.filter { known[$0] == nil }
-            for topic in SidecarCore.ordered(gone) { effects.append(.unsubscribe(topic)) }
+            for topic in SidecarCore.sortedTopics(gone) { effects.append(.unsubscribe(topic)) }
             // If the `publishes` rules changed, resubscribe to all topics, because the new rules may match subscribers that were
             // skipped before.
             let isOther = channels.publishRules != configuration.publishes
-            for topic in SidecarCore.ordered(isOther ? Array(wanted.keys) : new) {
+            for topic in SidecarCore.sortedTopics(isOther ? Array(wanted.keys) : new) {
                 effects.append(.subscribe(topic))
             }
         }
@@ -88,24 +88,26 @@ extension SidecarCore {
     }
 
     mutating func subscribeToChannels() {
-        for topic in SidecarCore.ordered(Array(channels.topics.keys)) { effects.append(.subscribe(topic)) }
+        for topic in SidecarCore.sortedTopics(Array(channels.topics.keys)) {
+            effects.append(.subscribe(topic))
+        }
     }
 
-    private static func ordered(_ topics: [TopicID]) -> [TopicID] {
+    private static func sortedTopics(_ topics: [TopicID]) -> [TopicID] {
         topics.sorted { $0.bytes.lexicographicallyPrecedes($1.bytes) }
     }
 
-    private func matchesPublishRules(_ provider: Provider) -> Bool {
+    private func matchesPublishRules(_ provider: AnnouncedInstance) -> Bool {
         guard let key = credential?.discoveryKey, let workload = provider.certificate.identity?.workload
         else {
             return false
         }
         let rules = configuration.publishes.filter { $0.applies(workload, own: configuration.workload) }
-        return !rules.isEmpty && provider.announcement.mayHear(rules, key: key)
+        return !rules.isEmpty && provider.announcement.maySubscribe(rules, key: key)
     }
 
     /// Handles a verified announcement on a channel topic.
-    mutating func subscriberAnnounced(_ provider: Provider) {
+    mutating func handleSubscriberAnnouncement(_ provider: AnnouncedInstance) {
         let id = provider.announcement.instance
         let known = channels.subscribers[id]
         if let known, known.provider.announcement.supersedes(provider.announcement) { return }
@@ -138,7 +140,7 @@ extension SidecarCore {
     mutating func applySubscriberTombstone(_ tombstone: Tombstone) {
         guard let subscriber = channels.subscribers[tombstone.instance],
             (try? tombstone.verify(certificate: subscriber.provider.certificate)) != nil,
-            tombstone.buries(subscriber.provider.announcement)
+            tombstone.cancels(subscriber.provider.announcement)
         else { return }
         dropSubscriber(tombstone.instance)
     }
@@ -161,7 +163,7 @@ extension SidecarCore {
         for id in ids { connect(subscriber: id) }
     }
 
-    mutating func subscriberRetryDue(_ id: InstanceID) {
+    mutating func handleSubscriberRetryTimer(_ id: InstanceID) {
         resetBackoff(subscriber: id)
         connect(subscriber: id)
     }
@@ -172,7 +174,7 @@ extension SidecarCore {
         timers.remove(.subscriberRetry(id))
     }
 
-    private mutating func refuse(subscriber id: InstanceID) {
+    private mutating func markRefused(subscriber id: InstanceID) {
         let epoch = decisionEpoch
         channels.subscribers[id]?.refusedEpoch = epoch
     }
@@ -181,7 +183,7 @@ extension SidecarCore {
         if let refused = channels.subscribers[id]?.refusedEpoch, refused != decisionEpoch {
             resetBackoff(subscriber: id)
         }
-        guard !isStopping, !authorizer.isOwnRevoked, let subscriber = channels.subscribers[id],
+        guard !isStopping, !authorizer.isOwnCertificateRevoked, let subscriber = channels.subscribers[id],
             subscriber.flow == nil,
             subscriber.refusedEpoch == nil, !subscriber.isBackingOff
         else { return }
@@ -199,7 +201,7 @@ extension SidecarCore {
         dial(subscriber: id, subscriber.provider)
     }
 
-    private mutating func dial(subscriber id: InstanceID, _ provider: Provider) {
+    private mutating func dial(subscriber id: InstanceID, _ provider: AnnouncedInstance) {
         guard let workload = provider.certificate.identity?.workload else { return }
         lastLink += 1
         let link = LinkID(number: lastLink)
@@ -215,11 +217,11 @@ extension SidecarCore {
     }
 
     private mutating func openChannels(to id: InstanceID, on link: LinkID) {
-        guard let peer = links[link]?.peer, peer.hasAgreed, !isUnrecordable else { return }
+        guard let peer = links[link]?.peer, peer.hasAgreed, !isBlockedByRecordQueue else { return }
         let decision = authorizer.mayPublish(to: peer, at: now)
         guard let permit = authorizer.permit(for: decision) else {
-            refuse(subscriber: id)
-            retry(subscriber: id, wasOpen: false, isRefused: true)
+            markRefused(subscriber: id)
+            scheduleRetry(subscriber: id, wasOpen: false, isRefused: true)
             return recordRefusedChannels(decision, .outbound, on: link)
         }
         channels.flowCount += 1
@@ -248,22 +250,22 @@ extension SidecarCore {
     }
 
     /// Schedules a retry after either end has closed a channel flow.
-    mutating func channelsEnded(_ flow: FlowHandle, _ reason: CloseReason) {
+    mutating func handleChannelFlowClosed(_ flow: FlowHandle, _ reason: CloseReason) {
         guard let id = channels.subscribers.first(where: { $0.value.flow == flow })?.key else { return }
         let wasOpen = flows[flow]?.phase == .open
         channels.subscribers[id]?.flow = nil
         let isRefused = reason == .policy
-        if isRefused { refuse(subscriber: id) }
-        retry(subscriber: id, wasOpen: wasOpen, isRefused: isRefused)
+        if isRefused { markRefused(subscriber: id) }
+        scheduleRetry(subscriber: id, wasOpen: wasOpen, isRefused: isRefused)
     }
 
     /// Schedules a retry if the link being removed was a dial to a subscriber.
-    mutating func forgetSubscriber(on link: LinkID) {
+    mutating func retrySubscriberDial(on link: LinkID) {
         guard case .diallingSubscriber(let id)? = links[link]?.phase else { return }
-        retry(subscriber: id, wasOpen: false, isRefused: false)
+        scheduleRetry(subscriber: id, wasOpen: false, isRefused: false)
     }
 
-    private mutating func retry(subscriber id: InstanceID, wasOpen: Bool, isRefused: Bool) {
+    private mutating func scheduleRetry(subscriber id: InstanceID, wasOpen: Bool, isRefused: Bool) {
         guard !isStopping, let subscriber = channels.subscribers[id] else { return }
         let failures = wasOpen ? 0 : subscriber.failures
         channels.subscribers[id]?.failures = failures &+ 1
@@ -286,8 +288,8 @@ extension SidecarCore {
         else {
             return refuse(.limit)
         }
-        guard !isUnrecordable else { return refuse(.unrecorded) }
-        let decision = authorizer.mayHear(from: peer, at: now)
+        guard !isBlockedByRecordQueue else { return refuse(.unrecorded) }
+        let decision = authorizer.mayReceive(from: peer, at: now)
         guard let permit = authorizer.permit(for: decision) else {
             refuse(decision.reason)
             return recordRefusedChannels(decision, .inbound, on: link)
@@ -322,11 +324,11 @@ extension SidecarCore {
 
     func decideChannels(_ direction: FlowDirection, with peer: Authorizer.Peer) -> Decision {
         direction == .outbound
-            ? authorizer.mayPublish(to: peer, at: now) : authorizer.mayHear(from: peer, at: now)
+            ? authorizer.mayPublish(to: peer, at: now) : authorizer.mayReceive(from: peer, at: now)
     }
 
     /// Whether the policy requires each message to be authorized by channel name.
-    package var namesChannels: Bool { authorizer.policy?.namesChannels ?? false }
+    package var authorizesByChannelName: Bool { authorizer.policy?.hasChannelRules ?? false }
 
     /// Authorizes a message on a channel flow.
     package func decide(channel: [UInt8], on id: FlowHandle, at now: Now) -> Decision {
@@ -335,11 +337,11 @@ extension SidecarCore {
         }
         return flow.direction == .outbound
             ? authorizer.mayPublish(channel, to: peer, at: now)
-            : authorizer.mayHear(channel, from: peer, at: now)
+            : authorizer.mayReceive(channel, from: peer, at: now)
     }
 
     /// Returns the flow record reporting that a subscriber is too slow and has started to miss messages.
-    package func recordOfMissing(on id: FlowHandle, at now: Now) -> FlowRecord? {
+    package func slowSubscriberRecord(on id: FlowHandle, at now: Now) -> FlowRecord? {
         record(.refused, of: id, "subscriber is too slow and misses channel messages", .limit, at: now)
     }
 
@@ -370,7 +372,7 @@ extension SidecarCore {
     }
 
     /// The progress of discovering and connecting to the subscribers that should receive the program's first messages.
-    package var audience: CalleeDiscovery {
+    package var subscriberDiscovery: CalleeDiscovery {
         if configuration.publishes.isEmpty { return .complete }
         if channels.subscribers.isEmpty { return .unannounced }
         let isMeeting = channels.subscribers.values.contains { subscriber in
@@ -384,10 +386,10 @@ extension ServicePort {
     /// The pseudo-port of channel flows, in OPEN frames and in the core. Records and policies use 6379.
     static let channels = ServicePort(0, .tcp)
 
-    package var areChannels: Bool { self == .channels }
+    package var isChannelPort: Bool { self == .channels }
 
     /// The port as shown in flow records.
-    var recorded: ServicePort { areChannels ? MeshRange.statePort : self }
+    var portForRecords: ServicePort { isChannelPort ? MeshRange.statePort : self }
 }
 
 extension Limits {

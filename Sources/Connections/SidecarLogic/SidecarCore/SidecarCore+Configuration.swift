@@ -7,35 +7,35 @@ import Workloads
 
 extension SidecarCore {
     /// Applies a new configuration. The caller has already checked that none of the changed keys requires a restart.
-    mutating func adopt(_ configuration: WorkloadConfiguration) {
+    mutating func applyConfiguration(_ configuration: WorkloadConfiguration) {
         let announcedBefore = (self.configuration.serves, self.configuration.servesDetectedPorts)
         let wasServer = self.configuration.isServer
-        let wasUnrecordable = isUnrecordable
+        let wasUnrecordable = isBlockedByRecordQueue
         authorizer.adopt(configuration)
-        redecide()
-        adoptEgress(of: configuration)
-        if isUnrecordable != wasUnrecordable { updateEgressForRecording() }
-        dropUncalled()
-        changeInterests()
-        openCallees()
-        downPorts.formIntersection(serves)
-        startingPorts = startingPorts.filter { serves.contains($0.key) }
+        reauthorizeFlows()
+        applyEgressRules(of: configuration)
+        if isBlockedByRecordQueue != wasUnrecordable { updateEgressForRecording() }
+        removeUnconfiguredCallees()
+        sendChangedPortInterests()
+        setUpCallees()
+        downPorts.formIntersection(servedPorts)
+        startingPorts = startingPorts.filter { servedPorts.contains($0.key) }
         sendAllVerdicts()
         if announcedBefore != (configuration.serves, configuration.servesDetectedPorts) { register() }
-        if !wasServer, lacksTopic { renewalDue() }
+        if !wasServer, certificateLacksServiceTopic { requestRenewal() }
         updateChannels()
         requestPortScan()
     }
 
     /// Whether this server's certificate lacks its service topic. This happens if the workload served no ports when the
     /// certificate was issued.
-    private var lacksTopic: Bool {
+    private var certificateLacksServiceTopic: Bool {
         guard configuration.isServer, configuration.isNamed, let credential else { return false }
         return !credential.certificate.topics.contains(TopicName.service(configuration.workload))
     }
 
-    private mutating func dropUncalled() {
-        let interests = interests
+    private mutating func removeUnconfiguredCallees() {
+        let interests = calledPorts
         for name in callees.keys.sorted() where interests[name] == nil {
             guard let callee = callees[name] else { continue }
             for flow in callee.waiting { cut(flow, .policy, notifyPeer: false) }
@@ -59,19 +59,21 @@ extension SidecarCore {
             }
             releaseDials(to: callee)
             callees[name] = nil
-            for link in callee.sessions + callee.providers.values.compactMap(\.link) { releaseLink(link) }
+            for link in callee.sessions + callee.providers.values.compactMap(\.link) {
+                closeLinkIfUnused(link)
+            }
         }
     }
 
     /// Closes a session that this sidecar no longer needs, unless the peer calls through it or it carries channels.
-    private mutating func releaseLink(_ id: LinkID) {
+    private mutating func closeLinkIfUnused(_ id: LinkID) {
         guard let link = links[id] else { return }
         let hasChannels = link.flows.values.contains { flows[$0]?.port == .channels }
         if link.interest == nil, !hasChannels { close(id, .finished) }
     }
 
-    private mutating func changeInterests() {
-        for (name, interest) in interests {
+    private mutating func sendChangedPortInterests() {
+        for (name, interest) in calledPorts {
             guard let callee = callees[name], callee.interest != interest else { continue }
             callees[name]?.interest = interest
             for link in callee.sessions { effects.append(.send(link, .calls(interest))) }

@@ -17,7 +17,7 @@ import SidecarProtocol
 import Workloads
 
 extension SidecarCore {
-    struct Detours {
+    struct FallbackRelays {
         var endpoints: [Endpoint] = []
         /// Whether this host accepts inbound connections, even if it also announces relays.
         var isOpen = false
@@ -26,7 +26,7 @@ extension SidecarCore {
     /// Returns the relays to try in addition to an instance's own endpoints.
     ///
     /// - Parameter turn: the number of earlier failed dials, which selects the subset of hosts to try.
-    func relays(of provider: Provider, turn: UInt64) -> [Endpoint] {
+    func relays(of provider: AnnouncedInstance, turn: UInt64) -> [Endpoint] {
         let named = provider.announcement.relays
         guard provider.certificate.issuerKeyID != credential?.certificate.issuerKeyID else { return named }
         let others = detours.endpoints.filter { !provider.announcement.endpoints.contains($0) }
@@ -45,7 +45,7 @@ extension SidecarCore {
             return
         }
         let timeout = Limits.replicaSilence * backoffFactor * (1 << min(replica.parallelDials, 4))
-        guard now.monotonic - since >= timeout, !isDialled(replica) else { return }
+        guard now.monotonic - since >= timeout, !isBeingDialled(replica) else { return }
         links[id]?.stateAwaited = now.monotonic
         replicas[peer]?.parallelDials &+= 1
         log(.info, "replica \(peer) is not responding; opening a second session")
@@ -59,7 +59,7 @@ extension SidecarCore {
     }
 
     /// Probes a replica that hasn't replied by sending a CALLS frame, which every sidecar answers with a VERDICTS frame.
-    mutating func replicaProbeDue(_ id: LinkID) {
+    mutating func handleReplicaProbeTimer(_ id: LinkID) {
         if links[id]?.stateAwaited != nil { effects.append(.send(id, .calls(.anyPort))) }
     }
 
@@ -71,13 +71,13 @@ extension SidecarCore {
 
     var isDomainStore: Bool { configuration.workload == .domainStore }
 
-    private func isDialled(_ replica: Replica) -> Bool {
+    private func isBeingDialled(_ replica: Replica) -> Bool {
         if case .diallingReplica? = replica.link.flatMap({ links[$0]?.phase }) { true } else { false }
     }
 
     /// Retries the direct path to a replica that is connected through a relay.
     mutating func dialReplicaDirectly(_ peer: InstanceID) {
-        guard let replica = replicas[peer], !isDialled(replica) else { return }
+        guard let replica = replicas[peer], !isBeingDialled(replica) else { return }
         dial(replica: peer, isDirect: true)
     }
 

@@ -7,7 +7,7 @@ import Workloads
 
 extension SidecarCore {
     /// Subscribes to a callee's topic and stays connected to it for the rest of the sidecar's life.
-    mutating func want(_ name: WorkloadName) {
+    mutating func startUsingCallee(_ name: WorkloadName) {
         guard callees[name] != nil else { return }
         callees[name]?.isWanted = true
         subscribe(to: name)
@@ -42,11 +42,14 @@ extension SidecarCore {
     /// Connects to a callee: reuses existing sessions, and dials each remaining instance that isn't already being dialled or in
     /// backoff.
     mutating func connect(_ name: WorkloadName) {
-        guard !isStopping, !authorizer.isOwnRevoked, let callee = callees[name], callee.isWanted else {
+        guard !isStopping, !authorizer.isOwnCertificateRevoked, let callee = callees[name], callee.isWanted
+        else {
             return
         }
         for id in links.keys.sorted() where !callee.sessions.contains(id) {
-            if let link = links[id], link.peer?.workload == name, !link.isRetired { use(id, for: name) }
+            if let link = links[id], link.peer?.workload == name, !link.isRetired {
+                useSession(id, for: name)
+            }
         }
         guard !isOwnCertificateExpired, let topic = callee.topic else { return }
         for instance in instancesToDial(name) { dial(instance, of: name, on: topic) }
@@ -93,11 +96,11 @@ extension SidecarCore {
                 && timers[.redial(name, id)] == nil
         }.keys.map { (dialPriority(of: $0, name), $0) }.sorted { $0.0 < $1.0 }.map(\.1)
         let first = Array(others.prefix(max(0, room)))
-        return first + requiredForSubsets(others.dropFirst(first.count), of: name, besides: first)
+        return first + instancesNeededForSubsets(others.dropFirst(first.count), of: name, besides: first)
     }
 
     /// Schedules a redial with exponential backoff after a failed dial or a lost session.
-    mutating func redial(_ name: WorkloadName, _ instance: InstanceID) {
+    mutating func scheduleRedial(_ name: WorkloadName, _ instance: InstanceID) {
         guard let provider = callees[name]?.providers[instance], !isStopping else { return }
         callees[name]?.providers[instance]?.failures &+= 1
         let delay = min(
@@ -106,7 +109,7 @@ extension SidecarCore {
     }
 
     /// Marks the dial to a callee's instance as finished, whether it succeeded or failed.
-    mutating func dialEnded(_ id: LinkID, _ dialled: (name: WorkloadName, instance: InstanceID)?) {
+    mutating func clearPendingDial(_ id: LinkID, _ dialled: (name: WorkloadName, instance: InstanceID)?) {
         guard let dialled, callees[dialled.name]?.providers[dialled.instance]?.link == id else { return }
         callees[dialled.name]?.providers[dialled.instance]?.link = nil
     }
@@ -142,25 +145,27 @@ extension SidecarCore {
                 return log(
                     .warning, "ignoring announcement from \(verified.identity) on the topic of \(name)")
             }
-            let provider = Provider(
+            let provider = AnnouncedInstance(
                 announcement: announcement, certificate: verified.certificate, issuer: chain.issuer,
-                expiry: now.monotonic + announcement.life(under: verified.certificate, at: now.wall))
-            if namespace != nil { return subscriberAnnounced(provider) }
-            if isReplica { replicaAnnounced(provider) }
+                expiry: now.monotonic
+                    + announcement.remainingLifetime(under: verified.certificate, at: now.wall))
+            if namespace != nil { return handleSubscriberAnnouncement(provider) }
+            if isReplica { handleReplicaAnnouncement(provider) }
             if let callee { addProvider(provider, of: name, callee.value) }
         } catch {
             log(.warning, "announcement refused: \(error)")
         }
     }
 
-    private mutating func addProvider(_ provider: Provider, of name: WorkloadName, _ callee: Callee) {
+    private mutating func addProvider(_ provider: AnnouncedInstance, of name: WorkloadName, _ callee: Callee)
+    {
         let id = provider.announcement.instance
         guard id != instance else { return }
         guard let subject = provider.subject, !authorizer.isRevoked(subject) else {
             return log(.warning, "ignoring announcement from \(name): its certificate is revoked")
         }
         if let known = callee.providers[id]?.announcement, known.supersedes(provider.announcement) { return }
-        guard callee.providers[id] != nil || makeRoom(for: name) else {
+        guard callee.providers[id] != nil || makeRoomForInstance(for: name) else {
             return log(
                 .warning, "ignoring an instance of \(name): more than \(Limits.providersMaximum) instances")
         }
@@ -173,14 +178,14 @@ extension SidecarCore {
         callees[name]?.providers[id]?.issuer = provider.issuer
         // Cancel the redial backoff if the instance has a new sidecar, because the earlier failures were its predecessor's.
         if isNew { timers.remove(.redial(name, id)) }
-        if isElsewhere { instanceMoved(id, name) }
+        if isElsewhere { handleInstanceAddressChange(id, name) }
         address(of: provider.announcement.tag, of: name)
         connect(name)
-        reviewInstanceDials()
+        releaseReadyInstanceDials()
     }
 
     /// Evicts an expired or unreachable instance if the table is full.
-    private mutating func makeRoom(for name: WorkloadName) -> Bool {
+    private mutating func makeRoomForInstance(for name: WorkloadName) -> Bool {
         guard let callee = callees[name], callee.providers.count >= Limits.providersMaximum else {
             return true
         }
@@ -203,7 +208,7 @@ extension SidecarCore {
         for name in callees.keys {
             guard let provider = callees[name]?.providers[tombstone.instance],
                 (try? tombstone.verify(certificate: provider.certificate)) != nil,
-                tombstone.buries(provider.announcement)
+                tombstone.cancels(provider.announcement)
             else { continue }
             callees[name]?.providers[tombstone.instance] = nil
             timers.remove(.redial(name, tombstone.instance))

@@ -6,7 +6,7 @@ import SidecarProtocol
 import Workloads
 
 /// The data needed to reauthorize a flow whose stream has closed while its remaining bytes are still being delivered.
-package struct FlowSubject {
+package struct FlowAuthorizationContext {
     fileprivate let direction: FlowDirection
     fileprivate let port: ServicePort
     fileprivate var peer: Authorizer.Peer
@@ -37,15 +37,15 @@ extension SidecarCore {
     // MARK: Flows whose stream closes before their socket
 
     /// Returns the data needed to reauthorize a flow that is open, or that was cut while handling the last input.
-    package mutating func subject(of id: FlowHandle) -> FlowSubject? {
+    package mutating func authorizationContext(of id: FlowHandle) -> FlowAuthorizationContext? {
         guard let flow = flows[id] else { return cutSubjects[id] }
         guard let link = flow.link, let peer = links[link]?.peer else { return nil }
-        return FlowSubject(direction: flow.direction, port: flow.port, peer: peer)
+        return FlowAuthorizationContext(direction: flow.direction, port: flow.port, peer: peer)
     }
 
     /// Returns whether the config and the policy still allow the flow. An expired lease is ignored, because the peer may already
     /// have exited.
-    package mutating func allows(_ subject: FlowSubject, at now: Now) -> Bool {
+    package mutating func allows(_ subject: FlowAuthorizationContext, at now: Now) -> Bool {
         var peer: Authorizer.Peer = subject.peer
         peer.leaseEnd = now.monotonic + Limits.lease
         switch subject.direction {

@@ -17,7 +17,7 @@ extension SidecarCore {
         /// Ask the issuer for a new certificate.
         case renewCredential
         case persistAddresses([UInt8])
-        /// Parse these bytes into a `ReadPolicy` in the background, and reply with `policyRead`.
+        /// Parse these bytes into a `ParsedPolicy` in the background, and reply with `policyRead`.
         case readPolicy([UInt8], as: PolicyHead)
         /// Store this signed policy for `Input.policy` at the next start. Policies of the same epoch are
         /// stored side by side.
@@ -31,11 +31,11 @@ extension SidecarCore {
         case listen(IPAddress, ServicePort)
         case unlisten(IPAddress, ServicePort)
         indirect case dial(LinkID, DialTarget)
-        /// Request a callback: send the instance the request built by `callRoute`, and start a handshake on the inbound
+        /// Request a callback: send the instance the request built by `makeCallbackRequest`, and start a handshake on the inbound
         /// connection that presents the request's number.
         indirect case askForCall(LinkID, DialTarget)
         /// Answer a callback request: connect to the caller, send the request's number, and then treat the connection as inbound.
-        case callBack(CallNumber, [Endpoint])
+        case callBack(CallbackID, [Endpoint])
         case closeLink(LinkID, CloseReason)
         case send(LinkID, ControlFrame)
         /// Open a stream for the workload's flow and start copying; reply with `streamOpened`.

@@ -12,17 +12,17 @@ extension SidecarCore {
     /// query gets no addresses, but still learns whether the name exists.
     mutating func handleExternalQuery(_ query: QueryID, _ question: NameQuestion) {
         let host = question.name
-        if !egress.hasRecords(host) { recordRefusal(name: question) }
+        if !egress.mayQueryRecords(host) { recordRefusal(name: question) }
         switch question.kind {
         case .a, .aaaa:
             guard egress.mayResolve(host) else {
-                return effects.append(.answer(query, egress.hasRecords(host) ? .noData : .nameError))
+                return effects.append(.answer(query, egress.mayQueryRecords(host) ? .noData : .nameError))
             }
-            let isFirst = egressNames.ask(
+            let isFirst = egressNames.enqueueQuery(
                 host, EgressNames.Question(query: query, wantsV6: question.kind == .aaaa))
             if isFirst { effects.append(.lookUp(host)) }
         case .ptr, .other:
-            guard egress.hasRecords(host) else { return effects.append(.answer(query, .nameError)) }
+            guard egress.mayQueryRecords(host) else { return effects.append(.answer(query, .nameError)) }
             effects.append(
                 .answer(query, question.isOrdinaryRecordType ? .relay(host, type: question.type) : .noData))
         }
@@ -52,21 +52,21 @@ extension SidecarCore {
     }
 
     /// Handles the host resolver's result. The allowlist is extended before the workload gets the address.
-    mutating func lookedUp(_ host: String, _ result: NameLookup) {
-        let (waiting, addresses) = egressNames.ended(host, result)
+    mutating func handleLookupResult(_ host: String, _ result: NameLookup) {
+        let (waiting, addresses) = egressNames.finishLookup(host, result)
         egress.dropExpired(at: now.monotonic)
         // Drop mesh addresses, so that the owner of an external name can't direct the program to a callee or to its state store.
         let outside: [IPAddress] = addresses.filter { !isInMesh($0) }
-        let (usable, grants) = egress.resolved(
+        let (usable, grants) = egress.applyResolvedAddresses(
             host, outside, until: now.monotonic + Limits.egressAddressKept)
-        if mayLeave {
-            for range in grants { allow(range, until: egress.grants[range]?.until) }
+        if isEgressAllowed {
+            for range in grants { allowEgress(range, until: egress.grants[range]?.until) }
         }
         // Record an unknown, unlisted single-label name as refused, because the program may have meant a workload.
         if result == .noSuchName, !host.contains("."), !egress.isListed(host) {
             recordRefusal(name: NameQuestion(kind: .a, name: host))
         }
-        let inward = addresses.filter { !egress.mayLead(host, to: $0) }
+        let inward = addresses.filter { !egress.allowsResolving(host, to: $0) }
         if egress.isListed(host) {
             warnAboutInternalAddresses(host, inward)
         } else if egress.isPublic, usable.isEmpty {
@@ -90,15 +90,15 @@ extension SidecarCore {
     }
 
     /// Resolves a name listed in `egress` again, because the program may cache its address indefinitely.
-    mutating func lookUpAgain(_ host: String) {
+    mutating func refreshEgressName(_ host: String) {
         guard !isStopping else { return }
         guard egress.isListed(host) else { return egressNames.forget(host) }
-        if egressNames.begin(host) { effects.append(.lookUp(host)) }
+        if egressNames.beginLookup(host) { effects.append(.lookUp(host)) }
     }
 
     /// Logs, once per address, the `egress` entry needed for a name that resolves to an internal address.
     private mutating func warnAboutInternalAddresses(_ host: String, _ addresses: [IPAddress]) {
-        for address in egressNames.refused(host, addresses) {
+        for address in egressNames.updateRefusedAddresses(host, addresses) {
             for ports in egress.ports(of: host) {
                 let advice = EgressPolicy.advice(host, leadsTo: address, ports)
                 log(.warning, "\(advice)")
@@ -116,79 +116,81 @@ extension SidecarCore {
     /// continue.
     mutating func updateEgressForRecording() {
         for range in egress.grants.keys.sorted() {
-            allow(range, until: mayLeave ? egress.grants[range]?.until : now.monotonic)
+            allowEgress(range, until: isEgressAllowed ? egress.grants[range]?.until : now.monotonic)
         }
     }
 
-    private mutating func allow(_ range: EgressRange, until: MonotonicTime?) {
+    private mutating func allowEgress(_ range: EgressRange, until: MonotonicTime?) {
         effects.append(
             range.endpoint.map { .allowEgress($0, until: until) } ?? .allowEgressRange(range, until: until))
     }
 
-    private mutating func revoke(_ range: EgressRange) {
+    private mutating func revokeEgress(_ range: EgressRange) {
         effects.append(range.endpoint.map { .revokeEgress($0) } ?? .revokeEgressRange(range))
     }
 
     /// Whether new flows may leave the mesh: only if they can be recorded, and our certificate isn't revoked.
-    package var mayLeave: Bool { !isUnrecordable && !isEgressRevoked }
+    package var isEgressAllowed: Bool { !isBlockedByRecordQueue && !isEgressRevoked }
 
     /// Closes egress flows if our certificate is revoked. New flows are allowed again once a policy lifts the
     /// revocation or an unrevoked certificate arrives.
     mutating func updateEgressForRevocation() {
         let wasRevoked = isEgressRevoked
-        isEgressRevoked = authorizer.isOwnRevoked
+        isEgressRevoked = authorizer.isOwnCertificateRevoked
         guard isEgressRevoked != wasRevoked else { return }
         if isEgressRevoked {
-            for range in egress.ranges { revoke(range) }
+            for range in egress.ranges { revokeEgress(range) }
         } else {
             updateEgressForRecording()
         }
     }
 
     /// Allows the addresses and networks that the configuration lists literally.
-    mutating func allowLiterals() {
-        guard mayLeave else { return }
-        for (range, grant) in egress.grants where grant.until == nil { allow(range, until: nil) }
+    mutating func allowLiteralEgressAddresses() {
+        guard isEgressAllowed else { return }
+        for (range, grant) in egress.grants where grant.until == nil { allowEgress(range, until: nil) }
         // After a sidecar restart, resolve all listed names, because the new sidecar doesn't know which of them the workload has
         // already looked up.
         guard incarnation > 1 else { return }
-        for host in egress.names { lookUpAgain(host) }
+        for host in egress.names { refreshEgressName(host) }
     }
 
-    mutating func adoptEgress(of configuration: WorkloadConfiguration) {
+    mutating func applyEgressRules(of configuration: WorkloadConfiguration) {
         let old = egress
         egress = EgressPolicy(configuration)
         egress.inherit(from: old)
         // Add the new permissions before revoking the old ones, so that a flow survives if a different `egress` entry now allows it.
-        allowLiterals()
-        for range in old.grants.keys.sorted() where egress.grants[range] == nil { revoke(range) }
+        allowLiteralEgressAddresses()
+        for range in old.grants.keys.sorted() where egress.grants[range] == nil { revokeEgress(range) }
         // Resolve known names again, because they may now allow other ports or addresses. If the old policy was `public`, queried
         // names weren't tracked, so all listed names are resolved.
-        for host in old.isPublic ? egress.names : egressNames.hosts { lookUpAgain(host) }
+        for host in old.isPublic ? egress.names : egressNames.hosts { refreshEgressName(host) }
     }
 
     /// Records a flow that the user-space stack has allowed or refused.
-    mutating func egressAttempted(
+    mutating func recordEgressAttempt(
         _ source: Endpoint, _ destination: Endpoint, _ flowProtocol: FlowProtocol, _ isAllowed: Bool
     ) {
-        if isAllowed { egress.flowOpened(to: destination) }
+        if isAllowed { egress.recordFlowOpened(to: destination) }
         recordEgress(
             isAllowed ? .open : .denied, source, destination, flowProtocol, isAllowed: isAllowed,
             sent: 0, received: 0, reason: isAllowed ? nil : .policy)
     }
 
-    mutating func egressLimited(_ source: Endpoint, _ destination: Endpoint, _ flowProtocol: FlowProtocol) {
+    mutating func recordEgressLimitReached(
+        _ source: Endpoint, _ destination: Endpoint, _ flowProtocol: FlowProtocol
+    ) {
         recordEgress(
             .denied, source, destination, flowProtocol, isAllowed: false, sent: 0, received: 0,
             reason: .limit,
             rule: "too many outbound flows at once")
     }
 
-    mutating func egressEnded(
+    mutating func recordEgressClose(
         _ source: Endpoint, _ destination: Endpoint, _ flowProtocol: FlowProtocol, sent: UInt64,
         received: UInt64, _ reason: CloseReason
     ) {
-        egress.flowEnded(to: destination)
+        egress.recordFlowClosed(to: destination)
         recordEgress(
             .close, source, destination, flowProtocol, isAllowed: true, sent: sent, received: received,
             reason: reason)
@@ -206,9 +208,9 @@ extension SidecarCore {
                 FlowRecord(
                     time: now.wall, event: event, flow: nil, direction: .outbound,
                     port: ServicePort(destination.port, flowProtocol),
-                    source: FlowRecord.End(
+                    source: FlowRecord.Party(
                         identity: own.subjectText, version: own.workloadVersion, endpoint: source),
-                    destination: FlowRecord.End(identity: "", version: "", endpoint: destination),
+                    destination: FlowRecord.Party(identity: "", version: "", endpoint: destination),
                     isAllowed: isAllowed,
                     rule: rule
                         ?? (isAllowed

@@ -20,12 +20,12 @@ extension SidecarCore {
             direction: .outbound, workload: name, port: port, source: source, destination: destination,
             phase: .waiting, since: now.monotonic)
         flow.route.subset = subset(at: address)
-        if let subset = flow.route.subset { want(subset, of: name) }
-        begin(id, flow)
+        if let subset = flow.route.subset { startUsingSubset(subset, of: name) }
+        routeOutboundFlow(id, flow)
     }
 
     /// Routes an outbound flow to an instance of its callee, or queues it until one is available.
-    mutating func begin(_ id: FlowHandle, _ flow: Flow) {
+    mutating func routeOutboundFlow(_ id: FlowHandle, _ flow: Flow) {
         let name = flow.workload
         flows[id] = flow
         // Two kinds of flows are exempt from the limit on waiting flows: published ports have their own limit, and an HTTP
@@ -37,8 +37,8 @@ extension SidecarCore {
             return cut(id, .limit, notifyPeer: false)
         }
         timers.set(.wait(id), at: now.monotonic + Limits.flowWait)
-        if !isFullyConnected(name) { want(name) }
-        place(id)
+        if !isFullyConnected(name) { startUsingCallee(name) }
+        assignToInstance(id)
     }
 
     /// Whether every known instance has a session, so that no discovery or dial is needed.
@@ -48,23 +48,24 @@ extension SidecarCore {
     }
 
     /// Authorizes an outbound flow and requests it from the instance at the other end of `link`.
-    mutating func start(_ id: FlowHandle, on link: LinkID) {
+    mutating func startOutboundFlow(_ id: FlowHandle, on link: LinkID) {
         guard let flow = flows[id] else { return }
         let decision: Decision =
-            refusalToForward(flow, on: link) ?? decide(flow.direction, flow.workload, flow.port, on: link)
-        flows.change(id) { ($0.link, $0.rule) = (link, decision.rule) }
-        guard !isUnrecordable else { return cut(id, .unrecorded, notifyPeer: false) }
+            forwardingDenial(flow, on: link)
+            ?? authorizeFlow(flow.direction, flow.workload, flow.port, on: link)
+        flows.modifyValue(id) { ($0.link, $0.rule) = (link, decision.rule) }
+        guard !isBlockedByRecordQueue else { return cut(id, .unrecorded, notifyPeer: false) }
         guard let permit = authorizer.permit(for: decision) else {
             return cut(id, decision.reason, notifyPeer: false)
         }
-        flows.change(id) { [now] in ($0.permit, $0.phase, $0.since) = (permit, .opening, now.monotonic) }
+        flows.modifyValue(id) { [now] in ($0.permit, $0.phase, $0.since) = (permit, .opening, now.monotonic) }
         trackFlowStart(id, link)
         awaitAcceptance(of: id, flow.port)
         // Start the answer timer even if the callee has only one instance, so that a new instance is preferred immediately if
         // this one is silent.
         timers.set(.answer(id), at: now.monotonic + Limits.answerTimeout)
         var open = FlowOpen(port: flow.port, sourcePort: flow.source.port)
-        if flow.publication != nil, way(of: flow).isOutside { open.client = flow.source }
+        if flow.publication != nil, ingressPath(of: flow).isOutside { open.client = flow.source }
         let isIdle = isIdle(link)
         expectReply(of: link)
         guard isIdle || hasOtherInstances(flow.workload) else {
@@ -84,26 +85,26 @@ extension SidecarCore {
     mutating func streamOpened(_ id: FlowHandle, _ stream: StreamID) {
         guard let link = flows[id]?.link else { return }
         let name = flowID(of: stream, on: link)
-        flows.change(id) { ($0.stream, $0.id) = (stream, name) }
-        links.change(link) { $0.flows[stream] = id }
+        flows.modifyValue(id) { ($0.stream, $0.id) = (stream, name) }
+        links.modifyValue(link) { $0.flows[stream] = id }
     }
 
-    mutating func accepted(_ stream: StreamID, on link: LinkID) {
+    mutating func handleStreamAccepted(_ stream: StreamID, on link: LinkID) {
         guard let id = links[link]?.flows[stream], flows[id]?.direction == .outbound else { return }
         timers.remove(.answer(id))
-        flows.change(id) { [now] in $0.route.acceptedAt = now.monotonic }
+        flows.modifyValue(id) { [now] in $0.route.acceptedAt = now.monotonic }
         if flows[id]?.isOffered == true {
             flows[id]?.isOffered = false
             effects.append(.joinStream(id))
         }
-        open(id)
+        markFlowOpen(id)
     }
 
     /// Handles the peer's refusal or reset of a flow.
-    mutating func resetByPeer(_ stream: StreamID, _ reason: CloseReason, on link: LinkID) {
+    mutating func handlePeerReset(_ stream: StreamID, _ reason: CloseReason, on link: LinkID) {
         guard let id = links[link]?.flows[stream] else { return }
-        flows.change(id) { $0.route.isReset = true }
-        if flows[id]?.isOffered == true { return move(id, reason, notifyPeer: false) }
+        flows.modifyValue(id) { $0.route.isReset = true }
+        if flows[id]?.isOffered == true { return retryOnAnotherInstance(id, reason, notifyPeer: false) }
         cut(id, reason, notifyPeer: false)
     }
 
@@ -120,10 +121,10 @@ extension SidecarCore {
         guard flows.count < Limits.flowsMaximum else {
             return effects.append(.send(link, .reset(stream, .limit)))
         }
-        guard !isUnrecordable else {
+        guard !isBlockedByRecordQueue else {
             return effects.append(.send(link, .reset(stream, .unrecorded)))
         }
-        let decision = decide(.inbound, peer.workload, open.port, on: link)
+        let decision = authorizeFlow(.inbound, peer.workload, open.port, on: link)
         guard let permit = authorizer.permit(for: decision), let own = ownAddress,
             let (shared, isNew) = addresses?.assign(peer: peer.workload)
         else { return deny(stream, open, decision, on: link) }
@@ -140,7 +141,7 @@ extension SidecarCore {
         (flow.rule, flow.isMarkedOutside) = (decision.rule, open.client != nil)
         flow.id = flowID(of: stream, on: link)
         flows[id] = flow
-        links.change(link) { $0.flows[stream] = id }
+        links.modifyValue(link) { $0.flows[stream] = id }
         awaitAcceptance(of: id, open.port)
         if let client { return effects.append(.deliverClient(id, client, open.port, permit)) }
         let local = Endpoint(
@@ -167,11 +168,11 @@ extension SidecarCore {
         sendVerdicts(on: link)
     }
 
-    mutating func delivered(_ id: FlowHandle) {
+    mutating func handleFlowDelivered(_ id: FlowHandle) {
         guard let flow = flows[id], flow.phase == .opening, let link = flow.link, let stream = flow.stream
         else { return }
         effects.append(.send(link, .accepted(stream)))
-        open(id)
+        markFlowOpen(id)
         reportLoad(on: link)
         markPortUp(flow.port)
     }
@@ -192,10 +193,10 @@ extension SidecarCore {
 
     /// Probes the closed ports immediately on behalf of a caller.
     mutating func probeClosedPorts() {
-        for port in downPorts.union(startingPorts.keys).sorted() { probeDue(port) }
+        for port in downPorts.union(startingPorts.keys).sorted() { handleProbeTimer(port) }
     }
 
-    mutating func probeDue(_ port: ServicePort) {
+    mutating func handleProbeTimer(_ port: ServicePort) {
         let isStarting = startingPorts[port] != nil
         guard isStarting || downPorts.contains(port), !isStopping,
             links.values.contains(where: { $0.interest?.covers(port) == true })
@@ -206,9 +207,9 @@ extension SidecarCore {
             at: now.monotonic + (isStarting ? Limits.startingProbeInterval : Limits.probeInterval))
     }
 
-    mutating func probed(_ port: ServicePort, _ isUp: Bool) {
+    mutating func handleProbeResult(_ port: ServicePort, _ isUp: Bool) {
         if isUp { return markPortUp(port) }
-        guard serves.contains(port), !downPorts.contains(port) else { return }
+        guard servedPorts.contains(port), !downPorts.contains(port) else { return }
         guard let since = startingPorts[port] else {
             startingPorts[port] = now.monotonic
             return sendAllVerdicts()
@@ -229,17 +230,17 @@ extension SidecarCore {
 
     // MARK: Lifecycle
 
-    private mutating func open(_ id: FlowHandle) {
+    private mutating func markFlowOpen(_ id: FlowHandle) {
         guard flows[id]?.phase == .opening else { return }
-        flows.change(id) { $0.phase = .open }
+        flows.modifyValue(id) { $0.phase = .open }
         timers.remove(.wait(id))
         timers.set(.minute(id), at: now.monotonic + Limits.recordInterval)
         record(.open, flow: id, reason: nil, isCounted: false)
     }
 
-    mutating func minutePassed(_ id: FlowHandle) {
+    mutating func writeInterimFlowRecord(_ id: FlowHandle) {
         guard flows[id] != nil else { return }
-        measure(id)
+        recordLatency(id)
         record(.minute, flow: id, reason: nil)
         timers.set(.minute(id), at: now.monotonic + Limits.recordInterval)
     }
@@ -255,21 +256,21 @@ extension SidecarCore {
         if flow.isOffered, let link = flow.link, let stream = flow.stream {
             effects.append(.send(link, .reset(stream, reason)))
         }
-        finish(id, reason)
+        recordAndRemoveFlow(id, reason)
     }
 
     /// Aborts a flow. No more data is transferred, and both workloads see a reset.
     mutating func cut(_ id: FlowHandle, _ reason: CloseReason, notifyPeer: Bool) {
-        guard let flow = flows[id] else { return cutBalanced(id, reason) }
+        guard let flow = flows[id] else { return cutBalancedConnection(id, reason) }
         flow.permit?.revoke()
         if reason.allowsDelivery {
-            let subject: FlowSubject? = subject(of: id)
+            let subject: FlowAuthorizationContext? = authorizationContext(of: id)
             cutSubjects[id] = subject
         }
         if notifyPeer, let link = flow.link, let stream = flow.stream {
             effects.append(.send(link, .reset(stream, reason)))
         }
-        finish(id, reason)
+        recordAndRemoveFlow(id, reason)
         effects.append(.cut(id, reason))
     }
 
@@ -280,7 +281,7 @@ extension SidecarCore {
         for id in open.keys.sorted() { cut(id, .policy, notifyPeer: true) }
     }
 
-    private mutating func finish(_ id: FlowHandle, _ reason: CloseReason) {
+    private mutating func recordAndRemoveFlow(_ id: FlowHandle, _ reason: CloseReason) {
         guard let flow = flows[id] else { return }
         switch flow.phase {
         case .open: record(.close, flow: id, reason: reason)
@@ -289,20 +290,22 @@ extension SidecarCore {
             record(.refused, flow: id, reason: reason)
             callees[flow.workload]?.waiting.removeAll { $0 == id }
         }
-        if flow.port == .channels { channelsEnded(id, reason) }
+        if flow.port == .channels { handleChannelFlowClosed(id, reason) }
         timers.remove(.wait(id))
         timers.remove(.answer(id))
         timers.remove(.minute(id))
         if flow.direction == .outbound { trackFlowEnd(id, reason) }
-        if let connection = flow.route.connection { upstreamEnded(of: connection, reason) }
+        if let connection = flow.route.connection { handleUpstreamClosed(of: connection, reason) }
         flow.permit?.revoke()
         flows[id] = nil
-        if let link = flow.link, let stream = flow.stream { links.change(link) { $0.flows[stream] = nil } }
+        if let link = flow.link, let stream = flow.stream {
+            links.modifyValue(link) { $0.flows[stream] = nil }
+        }
     }
 
     // MARK: Authorization
 
-    func decide(
+    func authorizeFlow(
         _ direction: FlowDirection, _ workload: WorkloadName, _ port: ServicePort, on link: LinkID
     ) -> Decision {
         guard let peer = links[link]?.peer, peer.workload == workload else {
@@ -323,12 +326,12 @@ extension SidecarCore {
         }
     }
 
-    private func way(of flow: Flow) -> IngressRoute {
+    private func ingressPath(of flow: Flow) -> IngressRoute {
         IngressRoute(of: configuration, to: flow.workload, by: flow.publication)
     }
 
-    private func refusalToForward(_ flow: Flow, on link: LinkID) -> Decision? {
-        guard let line = flow.publication, way(of: flow) == .forwarder,
+    private func forwardingDenial(_ flow: Flow, on link: LinkID) -> Decision? {
+        guard let line = flow.publication, ingressPath(of: flow) == .forwarder,
             let stated = verdict(flow.port, on: link),
             stated.verdict != .deny
         else { return nil }
@@ -336,16 +339,16 @@ extension SidecarCore {
     }
 
     /// Reauthorizes all live flows: confirms the permits that are still allowed, and cuts the other flows.
-    mutating func redecide() {
+    mutating func reauthorizeFlows() {
         var decisions: [DecisionKey: Decision] = [:]
         var losers: [(FlowHandle, CloseReason)] = []
         var rules: [FlowHandle: String] = [:]
         for (id, flow) in flows {
             guard let permit = flow.permit, let link = flow.link else { continue }
             let key = DecisionKey(direction: flow.direction, port: flow.port, link: link)
-            let shared = decisions[key] ?? decide(flow.direction, flow.workload, flow.port, on: link)
+            let shared = decisions[key] ?? authorizeFlow(flow.direction, flow.workload, flow.port, on: link)
             decisions[key] = shared
-            let decision: Decision = refusalToForward(flow, on: link) ?? shared
+            let decision: Decision = forwardingDenial(flow, on: link) ?? shared
             if decision.isAllowed {
                 permit.confirm()
                 if decision.rule != flow.rule { rules[id] = decision.rule }
@@ -360,12 +363,12 @@ extension SidecarCore {
         effects.reserveCapacity(effects.count + 3 * losers.count)
         for (id, reason) in losers.sorted(by: { $0.0 < $1.0 }) {
             if flows[id]?.isOffered == true {
-                move(id, reason, notifyPeer: true)
+                retryOnAnotherInstance(id, reason, notifyPeer: true)
             } else {
                 cut(id, reason, notifyPeer: true)
             }
         }
-        decideReplicas()
+        reauthorizeReplicas()
     }
 
     private struct DecisionKey: Hashable {

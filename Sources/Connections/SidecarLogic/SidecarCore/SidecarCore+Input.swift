@@ -17,7 +17,7 @@ extension SidecarCore {
         /// A signed policy beacon has been received.
         case beacon([UInt8])
         /// The result of `readPolicy`.
-        indirect case policyRead(Result<ReadPolicy, PolicyError>, as: PolicyHead)
+        indirect case policyRead(Result<ParsedPolicy, PolicyError>, as: PolicyHead)
         /// A policy message from the node. Peers send the same messages as frames.
         indirect case nodePolicy(PolicyMessage)
         /// The endpoints on which the sidecar accepts peers, to be announced.

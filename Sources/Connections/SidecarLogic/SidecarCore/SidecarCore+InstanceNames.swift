@@ -43,7 +43,7 @@ extension SidecarCore {
     /// Returns the tags of the callee's instances that accept flows or are expected to.
     private func liveTags(of name: WorkloadName) -> [InstanceTag] {
         guard let callee = callees[name] else { return [] }
-        var providers: [InstanceID: Provider] = callee.providers
+        var providers: [InstanceID: AnnouncedInstance] = callee.providers
         var tags: Set<InstanceTag> = []
         for id in callee.sessions {
             guard let link = links[id], let tag = link.route.statement?.tag else { continue }
@@ -60,9 +60,9 @@ extension SidecarCore {
         return tags.sorted()
     }
 
-    private mutating func wantedAddress(of tag: InstanceTag, of name: WorkloadName) -> UInt32? {
+    private mutating func activateInstanceAddress(of tag: InstanceTag, of name: WorkloadName) -> UInt32? {
         guard let address = address(of: tag, of: name) else { return nil }
-        want(.instance(tag), of: name)
+        startUsingSubset(.instance(tag), of: name)
         return address
     }
 
@@ -70,18 +70,21 @@ extension SidecarCore {
 
     /// Parses a DNS name as an instance name or an instance list, after it has matched no workload and no `egress` entry. Returns
     /// nil for an external name.
-    func instanceQuery(_ asked: String, _ query: QueryID) -> (name: WorkloadName, subject: HeldQuery.Subject)?
-    {
+    func instanceQuery(_ asked: String, _ query: QueryID) -> (
+        name: WorkloadName, subject: PendingNameQuery.Subject
+    )? {
         let namespace: String = configuration.workload.namespace
         if asked.hasPrefix(MeshNames.listPrefix) {
             let rest: String = fullName(String(asked.dropFirst(MeshNames.listPrefix.count)), query)
-            guard case .workload(let name) = MeshNames.parse(rest, namespace: namespace), isKnown(name) else {
+            guard case .workload(let name) = MeshNames.parse(rest, namespace: namespace),
+                isKnownWorkload(name)
+            else {
                 return nil
             }
             return (name, .list)
         }
         for (name, label, hasProject) in MeshNames.instances(called: asked, namespace: namespace)
-        where isKnown(name) {
+        where isKnownWorkload(name) {
             // Match only known labels, or numbers in a name with a project prefix. A name like `db-backup` may be a machine on
             // the local network, whose lookup must not wait for `db`.
             let isKnown: Bool =
@@ -92,16 +95,16 @@ extension SidecarCore {
     }
 
     /// Returns the addresses of all instances: this one first, then the others in rotating order.
-    mutating func list(of name: WorkloadName, _ query: QueryID) -> [UInt32] {
-        let others: [UInt32] = liveTags(of: name).compactMap { wantedAddress(of: $0, of: name) }
-        let first: Int = others.isEmpty ? 0 : turn(of: query, among: others.count)
+    mutating func instanceAddresses(of name: WorkloadName, _ query: QueryID) -> [UInt32] {
+        let others: [UInt32] = liveTags(of: name).compactMap { activateInstanceAddress(of: $0, of: name) }
+        let first: Int = others.isEmpty ? 0 : rotationIndex(of: query, among: others.count)
         let own: UInt32? = name == configuration.workload ? ownInstanceAddress : nil
         return (own.map { [$0] } ?? []) + others[first...] + others[..<first]
     }
 
     /// Returns whether the name `asked` resolves to all instances of the workload, as declared by those instances. For the
     /// sidecar's own workload, this holds whenever this instance has a statement. Names ending in `.mesh` are never lists.
-    func isList(_ asked: String, of name: WorkloadName) -> Bool {
+    func resolvesToAllInstances(_ asked: String, of name: WorkloadName) -> Bool {
         guard !asked.hasSuffix(".mesh") else { return false }
         if name == configuration.workload { return statement != nil }
         return callees[name]?.sessions.contains { links[$0]?.route.statement?.isListed(by: asked) == true }
@@ -113,7 +116,7 @@ extension SidecarCore {
         if name == configuration.workload, label == statement?.tag.label ?? "1" { return ownAddress?.v4 }
         let live: InstanceTag? = liveTags(of: name).first { $0.label == label }
         if let tag = live ?? addresses?.tag(of: name, label: label) {
-            guard let address = wantedAddress(of: tag, of: name) else { return nil }
+            guard let address = activateInstanceAddress(of: tag, of: name) else { return nil }
             // Return the address form in which the caller appeared, because programs usually follow a reverse lookup with a
             // forward lookup and compare the addresses.
             let isLocal: Bool =
@@ -130,14 +133,14 @@ extension SidecarCore {
     // MARK: Dials to instances without a session
 
     /// Pauses a connection attempt while the target instance is discovered and dialled. Returns false if neither is in progress.
-    mutating func holdForInstance(_ id: HeldDialID, at address: UInt32) -> Bool {
+    mutating func holdDialForInstance(_ id: HeldDialID, at address: UInt32) -> Bool {
         guard instanceDials.count < Limits.heldDialsMaximum else { return false }
         if addresses?.workload(at: address) == nil {
             // Start discovering all remaining callees, because the unknown address may belong to an instance of a workload that
             // hasn't been looked up yet.
             let unasked: [WorkloadName] = callees.filter { !$0.value.isWanted }.keys.sorted()
             guard addresses?.isAssignable(address) == true, !unasked.isEmpty else { return false }
-            for name in unasked { want(name) }
+            for name in unasked { startUsingCallee(name) }
         } else if !isConnectingToInstance(at: address) {
             return false
         }
@@ -151,13 +154,13 @@ extension SidecarCore {
     private mutating func isConnectingToInstance(at address: UInt32) -> Bool {
         guard let name = addresses?.workload(at: address), let subset = subset(at: address), subset.isInstance
         else { return false }
-        want(subset, of: name)
+        startUsingSubset(subset, of: name)
         return hasInstance(subset, of: name)
             && sessions(of: name, in: subset).allSatisfy { links[$0]?.verdicts == nil }
     }
 
     /// Resumes the paused connection attempts that no longer need to wait. Called after an announcement or verdicts arrive.
-    mutating func reviewInstanceDials() {
+    mutating func releaseReadyInstanceDials() {
         for (id, address) in instanceDials.sorted(by: { $0.key.number < $1.key.number })
         where addresses?.workload(at: address) != nil && !isConnectingToInstance(at: address) {
             releaseInstanceDial(id)

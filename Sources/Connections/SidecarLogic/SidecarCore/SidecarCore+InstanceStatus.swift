@@ -13,11 +13,11 @@ extension SidecarCore {
                 return nil
             }
             let known = callee.routes.statistics.filter { $0.key.instance == instance }.map(\.value)
-            let pause = known.first { $0.isLeftOut(at: now.monotonic) }?.pause
+            let pause = known.first { $0.isExcluded(at: now.monotonic) }?.pause
             return .init(
                 instance: instance, link: id, version: session.certificate.workloadVersion,
                 host: session.issuer.hostName, zone: zone(of: id), locality: locality(of: id),
-                latency: known.compactMap(\.measured).max(), open: known.reduce(0) { $0 + $1.open },
+                latency: known.compactMap(\.averageLatency).max(), open: known.reduce(0) { $0 + $1.open },
                 taken: known.reduce(0) { $0 &+ $1.taken }, failed: known.reduce(0) { $0 &+ $1.failed },
                 pauses: known.reduce(0) { $0 &+ $1.pauses }, leftOut: pause?.reason)
         }

@@ -43,7 +43,7 @@ extension SidecarCore {
         guard let link = links[id], let peer = link.peer, peer.hasAgreed, link.verdicts != nil
         else { return nil }
         guard let stated = verdict(port, on: id),
-            decide(.outbound, peer.workload, port, on: id).isAllowed
+            authorizeFlow(.outbound, peer.workload, port, on: id).isAllowed
         else { return .denied }
         switch stated.verdict {
         case .deny: return .denied
@@ -95,11 +95,11 @@ extension SidecarCore {
     /// yet, or connecting.
     package enum CalleeDiscovery: Comparable { case complete, unannounced, meeting }
 
-    package var acquaintance: CalleeDiscovery {
+    package var calleeDiscovery: CalleeDiscovery {
         // Ignore this workload's own instances until one is announced, so that instances that start together don't wait for each other.
         let unknown = callees.filter { name, callee in
             callee.interest == .anyPort && !callee.isSettled
-                && (!isSibling(name) || !callee.providers.isEmpty)
+                && (!isOwnReplicatedWorkload(name) || !callee.providers.isEmpty)
         }.values
         if unknown.isEmpty { return .complete }
         return unknown.contains { !$0.providers.isEmpty } ? .meeting : .unannounced
@@ -107,7 +107,9 @@ extension SidecarCore {
 
     /// Returns whether `name` is this sidecar's own workload and its instances have individual addresses. As a callee, the name
     /// then refers to the other instances.
-    func isSibling(_ name: WorkloadName) -> Bool { statement != nil && name == configuration.workload }
+    func isOwnReplicatedWorkload(_ name: WorkloadName) -> Bool {
+        statement != nil && name == configuration.workload
+    }
 
     // MARK: Waiting for instances
 
@@ -123,14 +125,14 @@ extension SidecarCore {
             }
         }
         if callees[name]?.isSettled == true, !isStarting(name) { answerQueries(about: name) }
-        placeWaiting(for: name)
+        routeWaitingFlows(for: name)
     }
 
     /// Returns whether the callee has no open port yet and all of its allowed ports are starting. DNS queries for the callee can
     /// be delayed until a port opens.
     func isStarting(_ name: WorkloadName) -> Bool {
         guard let callee = callees[name], callee.interest == .anyPort, callee.listeners.isEmpty,
-            !isSibling(name)
+            !isOwnReplicatedWorkload(name)
         else {
             return false
         }
@@ -138,11 +140,11 @@ extension SidecarCore {
         return !allowed.isEmpty && allowed.allSatisfy(\.isStarting)
     }
 
-    mutating func discoveryGraceDue(_ name: WorkloadName) {
+    mutating func handleDiscoveryTimeout(_ name: WorkloadName) {
         guard hasVerdicts(name) else { return }
         callees[name]?.isSettled = true
         if !isStarting(name) { answerQueries(about: name) }
-        placeWaiting(for: name)
+        routeWaitingFlows(for: name)
     }
 
     /// Whether all ports listed in `calls` are open. False if it lists none, since any instance may add
@@ -157,27 +159,27 @@ extension SidecarCore {
     // MARK: Flows
 
     /// Tries again to route each flow that is waiting for the callee `name`.
-    mutating func placeWaiting(for name: WorkloadName) {
+    mutating func routeWaitingFlows(for name: WorkloadName) {
         guard hasVerdicts(name) else { return }
         let waiting = callees[name]?.waiting ?? []
         callees[name]?.waiting = []
-        for flow in waiting where flows[flow]?.phase == .waiting { place(flow) }
+        for flow in waiting where flows[flow]?.phase == .waiting { assignToInstance(flow) }
     }
 
-    mutating func place(_ id: FlowHandle) {
+    mutating func assignToInstance(_ id: FlowHandle) {
         guard let flow = flows[id], let callee = callees[flow.workload] else { return }
         let best = bestInstance(for: flow)
         let subset: Subset? = flow.route.subset
-        if isAwaited(flow, of: callee), awaitsSuccessor(flow, best?.availability) {
+        if isPortBeingReplaced(flow, of: callee), awaitsSuccessor(flow, best?.availability) {
             callees[flow.workload]?.waiting.append(id)
             return
         }
         let isComplete = callee.isSettled || !isAwaitingVerdicts(callee)
         if let best, isComplete || (best.availability == .open && splits[flow.workload] == nil) {
-            if balance(id, flow, on: best.link) { return }
+            if divertToBalancer(id, flow, on: best.link) { return }
             let hasChoice =
                 best.availability == .open && callee.sessions.count > 1 && subset?.isInstance != true
-            return start(id, on: hasChoice ? choose(for: id) ?? best.link : best.link)
+            return startOutboundFlow(id, on: hasChoice ? chooseInstance(for: id) ?? best.link : best.link)
         }
         if best == nil, let refusal = flow.refusal, !isAwaitingVerdicts(callee),
             !callee.sessions.isEmpty || callee.providers.isEmpty
@@ -197,7 +199,7 @@ extension SidecarCore {
     }
 
     /// Retries a flow on another instance. The flow must only have been offered, which means that none of its data has been sent.
-    mutating func move(_ id: FlowHandle, _ reason: CloseReason, notifyPeer: Bool) {
+    mutating func retryOnAnotherInstance(_ id: FlowHandle, _ reason: CloseReason, notifyPeer: Bool) {
         guard let flow = flows[id], flow.isOffered, let link = flow.link else { return }
         trackFlowEnd(id, reason)
         flow.permit?.revoke()
@@ -214,12 +216,12 @@ extension SidecarCore {
         flows[id]?.phase = .waiting
         flows[id]?.refusals.insert(link)
         flows[id]?.refusal = reason
-        place(id)
+        assignToInstance(id)
     }
 
     /// Handles a flow that wasn't accepted in time, and moves it if another instance is at least as
     /// available.
-    mutating func answerOverdue(_ id: FlowHandle) {
+    mutating func handleAcceptTimeout(_ id: FlowHandle) {
         guard let flow = flows[id], let link = flow.link else { return }
         if availability(flow.port, on: link) == .open {
             links[link]?.liveness.hasUnansweredFlow = true
@@ -234,13 +236,13 @@ extension SidecarCore {
         if let best = bestInstance(for: elsewhere),
             best.availability <= availability(flow.port, on: link) ?? .denied
         {
-            return move(id, .unreachable, notifyPeer: true)
+            return retryOnAnotherInstance(id, .unreachable, notifyPeer: true)
         }
         timers.set(.answer(id), at: now.monotonic + Limits.answerTimeout)
     }
 
-    mutating func offerFailed(_ id: FlowHandle, _ link: LinkID, _ reason: CloseReason) {
-        if flows[id]?.link == link { move(id, reason, notifyPeer: false) }
+    mutating func handleOfferFailure(_ id: FlowHandle, _ link: LinkID, _ reason: CloseReason) {
+        if flows[id]?.link == link { retryOnAnotherInstance(id, reason, notifyPeer: false) }
     }
 }
 

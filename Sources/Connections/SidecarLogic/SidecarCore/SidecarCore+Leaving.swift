@@ -18,7 +18,7 @@ import Workloads
 extension SidecarCore {
     // MARK: Replacement of this instance
 
-    mutating func beginLeaving() {
+    mutating func announceReplacement() {
         isLeaving = true
         sendAllVerdicts()
     }
@@ -28,7 +28,7 @@ extension SidecarCore {
 
     /// Returns whether an inbound connection is so recent that the program may not have accepted or answered it yet. An open
     /// connection to an HTTP port qualifies at any age, because its caller closes it after the last response.
-    package func hasYoungFlow(at now: MonotonicTime) -> Bool {
+    package func hasRecentConnection(at now: MonotonicTime) -> Bool {
         flows.values.contains {
             SidecarCore.isCallerConnection($0)
                 && (now - $0.since < Limits.youngFlowDuration || configuration.isHTTP($0.port))
@@ -42,22 +42,24 @@ extension SidecarCore {
     }
 
     /// Whether the readiness check hides the program from callers.
-    package var isUnready: Bool { isWithheld }
+    package var isHiddenUntilReady: Bool { isWithheld }
 
     // MARK: Replacement of a callee's instance
 
     /// Updates the ports that wait for a replacement, after an instance sends verdicts or disconnects.
-    mutating func reviewAwaited(of name: WorkloadName) {
+    mutating func updateAwaitedPorts(of name: WorkloadName) {
         guard let callee = callees[name] else { return }
-        let awaited: Set<ServicePort> = reviewed(callee.awaited, of: name, in: nil)
+        let awaited: Set<ServicePort> = updatedAwaitedPorts(callee.awaited, of: name, in: nil)
         callees[name]?.awaited = awaited
         for (subset, route) in callee.routes.subsets.sorted(by: { $0.key < $1.key }) where !subset.isVersion {
-            let awaited: Set<ServicePort> = reviewed(route.awaited, of: name, in: subset)
+            let awaited: Set<ServicePort> = updatedAwaitedPorts(route.awaited, of: name, in: subset)
             callees[name]?.routes.subsets[subset]?.awaited = awaited
         }
     }
 
-    private mutating func reviewed(_ before: Set<ServicePort>, of name: WorkloadName, in subset: Subset?)
+    private mutating func updatedAwaitedPorts(
+        _ before: Set<ServicePort>, of name: WorkloadName, in subset: Subset?
+    )
         -> Set<ServicePort>
     {
         let stated = sessions(of: name, in: subset).flatMap { links[$0]?.verdicts?.ports ?? [] }
@@ -74,7 +76,7 @@ extension SidecarCore {
     }
 
     /// Whether the flow's port waits for the replacement of an instance.
-    func isAwaited(_ flow: Flow, of callee: Callee) -> Bool {
+    func isPortBeingReplaced(_ flow: Flow, of callee: Callee) -> Bool {
         guard let subset = flow.route.subset, !subset.isVersion else {
             return callee.awaited.contains(flow.port)
         }
@@ -91,14 +93,14 @@ extension SidecarCore {
         }
     }
 
-    mutating func successorDue(_ name: WorkloadName, _ subset: Subset?) {
+    mutating func handleReplacementTimeout(_ name: WorkloadName, _ subset: Subset?) {
         if let subset {
             callees[name]?.routes.subsets[subset]?.awaited = []
         } else {
             callees[name]?.awaited = []
         }
         refreshListeners(of: name)
-        placeWaiting(for: name)
+        routeWaitingFlows(for: name)
     }
 }
 

@@ -9,16 +9,16 @@ extension SidecarCore {
     mutating func handleLinkEstablished(_ id: LinkID, _ session: SessionPeer, _ path: LinkPath) {
         guard !isStopping, let subject = PolicySubject(session.certificate, issuer: session.issuer),
             trustError(of: session) == nil
-        else { return drop(id, .untrusted) }
-        guard !isOwnCertificateExpired else { return drop(id, .expiry) }
+        else { return rejectSession(id, .untrusted) }
+        guard !isOwnCertificateExpired else { return rejectSession(id, .expiry) }
         let workload = subject.workload
-        if authorizer.isRevoked(subject) || authorizer.isOwnRevoked {
+        if authorizer.isRevoked(subject) || authorizer.isOwnCertificateRevoked {
             log(.warning, "session with \(workload) refused: the certificate is revoked")
-            return drop(id, .revocation)
+            return rejectSession(id, .revocation)
         }
         let rival = duplicateSession(of: id, session)
         let dialled = dialledInstance(of: id)
-        dialEnded(id, dialled)
+        clearPendingDial(id, dialled)
         var link = Link(phase: .established, establishedAt: now.monotonic)
         if let (name, instance) = dialled {
             link.earlierFailures = callees[name]?.providers[instance]?.failures ?? 0
@@ -28,7 +28,7 @@ extension SidecarCore {
         link.liveness.lastReceivedAt = now.monotonic
         link.initialAddresses.own = endpoints.addresses
         if let (name, instance) = dialled ?? awaitedInstance(of: id) {
-            link.obstacle = obstacle(to: instance, of: name, path)
+            link.obstacle = directPathProblem(to: instance, of: name, path)
             cancelAttempts(besides: id, to: instance, of: name)
         }
         timers.remove(.callbackTimeout(id))
@@ -42,26 +42,26 @@ extension SidecarCore {
         link.route.zone = subject.instance.flatMap { callees[workload]?.providers[$0]?.announcement.zone }
         links[id] = link
         timers.set(.lease(id), at: now.monotonic + Limits.lease)
-        armExpiry(of: id)
+        schedulePeerExpiry(of: id)
         if let statement { effects.append(.send(id, .instance(statement))) }
         sendPolicyHeads(on: id)
         sendBundleNumber(on: id)
         if let beacon = exchange?.freshness.beacon { effects.append(.send(id, .policy(.beacon(beacon)))) }
         log(.info, "session with \(workload) established\(path == .direct ? "" : ", \(path.rawValue)")")
         scheduleDirectPathRetry(than: id)
-        if let rival, isBetter(path, than: rival) {
-            retire(rival, inFavourOf: id, or: rival)
+        if let rival, isBetterPath(path, than: rival) {
+            retireSession(rival, inFavourOf: id, or: rival)
         } else if let rival, isAbandoned(rival), links[rival]?.replicaPermit != nil {
             // Keep the old session open, so that replication continues on it until the new session is authorized.
-            retire(rival, inFavourOf: id, or: rival)
+            retireSession(rival, inFavourOf: id, or: rival)
         } else if let rival, isAbandoned(rival) {
             failOver(rival, to: id)
         } else if let rival {
-            retire(loser(between: id, and: rival), inFavourOf: id, or: rival)
+            retireSession(sessionToRetire(between: id, and: rival), inFavourOf: id, or: rival)
         } else if callees[workload] != nil {
-            use(id, for: workload)
+            useSession(id, for: workload)
         }
-        decideReplicas()
+        reauthorizeReplicas()
     }
 
     /// Returns another active session with the same instance.
@@ -81,11 +81,11 @@ extension SidecarCore {
 
     /// Returns the session to retire after simultaneous dials. The old session wins if it has a better path; otherwise the
     /// session initiated by the lower static key wins.
-    private func loser(between new: LinkID, and old: LinkID) -> LinkID {
+    private func sessionToRetire(between new: LinkID, and old: LinkID) -> LinkID {
         guard let first = links[old]?.session, let second = links[new]?.session, let credential else {
             return new
         }
-        if isBetter(links[old]?.path ?? .direct, than: new) { return new }
+        if isBetterPath(links[old]?.path ?? .direct, than: new) { return new }
         func dialler(_ session: SessionPeer) -> [UInt8] {
             session.isInitiator ? credential.staticKey.publicKey.bytes : session.staticKey.bytes
         }
@@ -94,15 +94,15 @@ extension SidecarCore {
 
     /// Stops opening flows on `loser`, and closes it once it has none. Its flows continue, and the peer may
     /// open more until it sees the other session.
-    mutating func retire(_ loser: LinkID, inFavourOf first: LinkID, or second: LinkID) {
+    mutating func retireSession(_ loser: LinkID, inFavourOf first: LinkID, or second: LinkID) {
         let winner = loser == first ? second : first
         links[loser]?.isRetired = true
         timers.set(.retirement(loser), at: now.monotonic + Limits.simultaneousDial)
-        replace(loser, by: winner)
+        replaceSession(loser, by: winner)
     }
 
     /// Replaces a callee's session. The old verdicts apply until new ones arrive, so listeners stay open.
-    private mutating func replace(_ old: LinkID, by new: LinkID) {
+    private mutating func replaceSession(_ old: LinkID, by new: LinkID) {
         guard let name = links[new]?.peer?.workload, let callee = callees[name] else { return }
         let reported = links[old]?.verdicts
         if links[new]?.verdicts == nil { links[new]?.verdicts = reported }
@@ -114,10 +114,10 @@ extension SidecarCore {
                 callees[name]?.sessions[index] = new
             }
         }
-        use(new, for: name)
+        useSession(new, for: name)
     }
 
-    mutating func retirementDue(_ id: LinkID) {
+    mutating func closeRetiredSessionIfIdle(_ id: LinkID) {
         guard let link = links[id], link.isRetired else { return }
         guard link.flows.isEmpty else {
             return timers.set(.retirement(id), at: now.monotonic + Limits.simultaneousDial)
@@ -126,19 +126,19 @@ extension SidecarCore {
     }
 
     /// Refuses a session before it is in use.
-    private mutating func drop(_ id: LinkID, _ reason: CloseReason) {
+    private mutating func rejectSession(_ id: LinkID, _ reason: CloseReason) {
         effects.append(.closeLink(id, reason))
         let dialled = dialledInstance(of: id)
         forgetReplica(on: id)
         links[id] = nil
-        dialEnded(id, dialled)
+        clearPendingDial(id, dialled)
         guard let dialled else { return }
-        redial(dialled.name, dialled.instance)
+        scheduleRedial(dialled.name, dialled.instance)
         resumeWaiters(dialled.name)
     }
 
     /// Makes a session available for flows to `name`.
-    mutating func use(_ id: LinkID, for name: WorkloadName) {
+    mutating func useSession(_ id: LinkID, for name: WorkloadName) {
         guard let callee = callees[name] else { return }
         if !callee.sessions.contains(id) { callees[name]?.sessions.append(id) }
         address(of: links[id]?.route.statement?.tag, of: name)
@@ -156,9 +156,9 @@ extension SidecarCore {
             links[id]?.peer?.subject = subject
             if authorizer.isRevoked(subject) { return close(id, .revocation) }
         }
-        armExpiry(of: id)
-        authorizer.raise()
-        redecide()
+        schedulePeerExpiry(of: id)
+        authorizer.invalidatePermits()
+        reauthorizeFlows()
     }
 
     mutating func handleLinkClosed(_ id: LinkID, _ reason: CloseReason, _ detail: String) {
@@ -182,7 +182,7 @@ extension SidecarCore {
         if isRefused, let name, let instance = link.session?.certificate.instance {
             callees[name]?.providers[instance]?.failures = link.earlierFailures
         }
-        forget(id, .sessionLost)
+        removeSession(id, .sessionLost)
     }
 
     /// The number of earlier failed dials to the same instance; 0 for an established session.
@@ -197,11 +197,11 @@ extension SidecarCore {
 
     /// Closes a session and its flows. `closeLink` sends the GOODBYE frame.
     mutating func close(_ id: LinkID, _ reason: CloseReason) {
-        forget(id, reason == .duplicate ? .sessionLost : reason)
+        removeSession(id, reason == .duplicate ? .sessionLost : reason)
         effects.append(.closeLink(id, reason))
     }
 
-    private mutating func forget(_ id: LinkID, _ reason: CloseReason) {
+    private mutating func removeSession(_ id: LinkID, _ reason: CloseReason) {
         guard let link = links[id] else { return }
         let carried = link.flows.values.sorted()
         let offered = carried.filter { flows[$0]?.isOffered == true }
@@ -215,23 +215,23 @@ extension SidecarCore {
         timers.remove(.directPathRetry(id))
         timers.remove(.callbackTimeout(id))
         timers.remove(.livenessProbe(id))
-        reinstate(insteadOf: link)
-        policyPeerLeft(.link(id))
-        dialEnded(id, dialled)
-        if let dialled { redial(dialled.name, dialled.instance) }
+        reactivateRetiredSession(insteadOf: link)
+        removePolicyPeer(.link(id))
+        clearPendingDial(id, dialled)
+        if let dialled { scheduleRedial(dialled.name, dialled.instance) }
         if let name = link.peer?.workload, callees[name]?.sessions.contains(id) == true {
             callees[name]?.sessions.removeAll { $0 == id }
-            reviewAwaited(of: name)
+            updateAwaitedPorts(of: name)
             stopAwaitingReply(from: id, name)
             if !hasVerdicts(name) { callees[name]?.isSettled = false }
-            if let instance = link.session?.certificate.instance { redial(name, instance) }
+            if let instance = link.session?.certificate.instance { scheduleRedial(name, instance) }
             refreshListeners(of: name)
             connect(name)
         }
         // Move each flow that has sent no data yet to another instance, or queue it for the next session.
-        for flow in offered { move(flow, reason, notifyPeer: false) }
+        for flow in offered { retryOnAnotherInstance(flow, reason, notifyPeer: false) }
         if let name = dialled?.name ?? link.peer?.workload { resumeWaiters(name) }
-        decideReplicas()
+        reauthorizeReplicas()
     }
 
     // MARK: Policy heads and session leases
@@ -246,13 +246,13 @@ extension SidecarCore {
     private mutating func receive(_ head: PolicyHead, on id: LinkID) {
         links[id]?.peer?.head = head
         links[id]?.peer?.statedAt = now.monotonic
-        agree(on: head, statedAt: now.monotonic, on: id)
-        policyOffered(head, by: .link(id))
-        decideReplicas(afterHeadOn: id)
+        renewLeaseIfAgreed(on: head, statedAt: now.monotonic, on: id)
+        handlePolicyHead(head, by: .link(id))
+        reauthorizeReplicas(afterHeadOn: id)
         if let name = links[id]?.peer?.workload { resumeWaiters(name) }
     }
 
-    mutating func leaseExpired(_ id: LinkID) {
+    mutating func handleLeaseExpiry(_ id: LinkID) {
         guard let link = links[id] else { return }
         log(
             .warning,
@@ -266,11 +266,11 @@ extension SidecarCore {
 
     mutating func handleFrame(_ frame: ControlFrame, on id: LinkID) {
         guard links[id]?.peer != nil else { return }
-        receive(from: id)
+        recordActivity(from: id)
         switch frame {
         case .head(let head): receive(head, on: id)
         case .policy(.head(let head)): receive(head, on: id)
-        case .policy(let message): policyMessage(message, from: .link(id))
+        case .policy(let message): handlePolicyMessage(message, from: .link(id))
         case .instance(let statement): receive(statement, on: id)
         case .bundle(let number): links[id]?.peerBundle = number
         // Ignore these frames, because the link layer handles them itself, like datagrams.
@@ -280,23 +280,23 @@ extension SidecarCore {
         case .verdicts(let verdicts):
             if isDomainStore, let peer = replica(at: id) { recordReply(of: peer, on: id) }
             receive(verdicts, on: id)
-        case .accepted(let stream): accepted(stream, on: id)
-        case .reset(let stream, let reason): resetByPeer(stream, reason, on: id)
+        case .accepted(let stream): handleStreamAccepted(stream, on: id)
+        case .reset(let stream, let reason): handlePeerReset(stream, reason, on: id)
         case .goodbye(let reason):
             log(.debug, "goodbye from \(links[id]?.peer?.workload.description ?? "a peer"): \(reason.name)")
-        case .state(let message): replicated(message, on: id)
+        case .state(let message): handleStateMessage(message, on: id)
         case .open: log(.warning, "ignoring unexpected OPEN frame")
         }
     }
 
     // MARK: Sending port verdicts to callers
 
-    private mutating func handleCallInterest(_ interest: CallInterest, _ question: UInt64?, by id: LinkID) {
+    private mutating func handleCallInterest(_ interest: CalledPorts, _ question: UInt64?, by id: LinkID) {
         links[id]?.interest = interest
         assignCallerNumber(id)
         links[id]?.sentVerdicts = nil
         if let question, question > 0 || links[id]?.question == nil {
-            links[id]?.question = Link.Question(number: question)
+            links[id]?.question = Link.PortQuery(number: question)
         }
         requestPortScan()
         probeClosedPorts()
@@ -304,7 +304,7 @@ extension SidecarCore {
         if question == nil { sendVerdicts(on: id) } else { effects.append(.sayWhenSeen(id)) }
     }
 
-    mutating func portsSeen(by id: LinkID) {
+    mutating func answerPortQuery(by id: LinkID) {
         links[id]?.question?.isSeen = true
         sendVerdicts(on: id)
     }
@@ -314,7 +314,7 @@ extension SidecarCore {
         guard let link = links[id], let peer = link.peer, let interest = link.interest,
             let head = policyHead, !isAwaitingPorts
         else { return }
-        let ports = portsNamed(by: interest).map { port in
+        let ports = portsRequested(by: interest).map { port in
             let decision = authorizer.mayServe(peer, port: port, at: now)
             let isDown = isWithheld || isLeaving || downPorts.contains(port)
             let verdict: Verdicts.Verdict = decision.isAllowed ? (isDown ? .down : .allow) : .deny
@@ -330,7 +330,7 @@ extension SidecarCore {
         let question = link.question.flatMap { $0.isSeen ? $0.number : nil }
         guard
             question != nil || link.sentVerdicts?.ports != ports || link.sentVerdicts?.head != head
-                || load.differs(from: link.sentVerdicts?.load)
+                || load.differsSignificantly(from: link.sentVerdicts?.load)
         else { return }
         let verdicts = Verdicts(
             head: head, decisionEpoch: decisionEpoch.number, ports: ports, load: load, question: question)
@@ -342,12 +342,12 @@ extension SidecarCore {
         effects.append(.send(id, .verdicts(verdicts)))
     }
 
-    private func portsNamed(by interest: CallInterest) -> [ServicePort] {
+    private func portsRequested(by interest: CalledPorts) -> [ServicePort] {
         switch interest {
-        case .anyPort: return serves.sorted()
+        case .anyPort: return servedPorts.sorted()
         case .ports(let numbers):
             return numbers.sorted().flatMap { number in
-                let served = serves.filter { $0.port == number }.sorted()
+                let served = servedPorts.filter { $0.port == number }.sorted()
                 return served.isEmpty ? [ServicePort(number, .tcp)] : served
             }
         }
@@ -376,15 +376,15 @@ extension SidecarCore {
         {
             recordDenied(port.port, rule: port.rule, on: id, .outbound, epoch: verdicts.decisionEpoch)
         }
-        reviewAwaited(of: name)
+        updateAwaitedPorts(of: name)
         refreshListeners(of: name)
         let stillOpen = Set(verdicts.ports.filter { $0.verdict != .deny }.map(\.port))
         if !lost.isSubset(of: stillOpen) {
-            authorizer.raise()
-            redecide()
+            authorizer.invalidatePermits()
+            reauthorizeFlows()
         }
         handlePortQueryReply(verdicts.question, by: id, name)
-        reviewInstanceDials()
+        releaseReadyInstanceDials()
         // Dial further instances, because an instance that allows no port doesn't count toward the session limit.
         if allowsNoPorts(id) { connect(name) }
         resumeWaiters(name)

@@ -53,15 +53,15 @@ extension SidecarCore {
             || now.monotonic - liveness.lastReceivedAt > Limits.sessionIdleThreshold
     }
 
-    mutating func receive(from id: LinkID) {
-        links.change(id) { [now] in $0.liveness = Liveness(lastReceivedAt: now.monotonic) }
+    mutating func recordActivity(from id: LinkID) {
+        links.modifyValue(id) { [now] in $0.liveness = Liveness(lastReceivedAt: now.monotonic) }
     }
 
     /// Starts waiting for a reply, because a flow is opening on the session.
     mutating func expectReply(of id: LinkID) {
         guard links[id]?.liveness.awaitedSince == nil else { return }
         if isIdle(id) { return sendLivenessProbe(of: id) }
-        links.change(id) { [now] in $0.liveness.awaitedSince = now.monotonic }
+        links.modifyValue(id) { [now] in $0.liveness.awaitedSince = now.monotonic }
         timers.set(.livenessProbe(id), at: now.monotonic + Limits.livenessProbeDelay)
     }
 
@@ -74,11 +74,11 @@ extension SidecarCore {
         liveness.isAsked = true
         liveness.byteCounts = byteCounts(on: link)
         links[id]?.liveness = liveness
-        ask(id, callee.interest, 0)
+        sendPortQuery(id, callee.interest, 0)
         timers.set(.livenessProbe(id), at: now.monotonic + Limits.livenessProbeTimeout)
     }
 
-    mutating func livenessProbeDue(_ id: LinkID) {
+    mutating func handleLivenessTimer(_ id: LinkID) {
         guard !isStopping, let link = links[id], let since = link.liveness.awaitedSince else { return }
         guard link.liveness.isAsked else {
             // The timer may have been set for an earlier flow, so check the deadline again before probing.
@@ -117,7 +117,7 @@ extension SidecarCore {
         links[id]?.liveness.isUnresponsive = true
         if link.isRetired {
             // The session was already unresponsive, and the grace period from `failOver` has expired.
-            if link.liveness.isUnresponsive { cutUnanswered(on: link) }
+            if link.liveness.isUnresponsive { cutOpeningFlows(on: link) }
             return closeIfPathIsGone(id)
         }
         log(.info, "session with \(name) is not responding; reconnecting")
@@ -129,12 +129,12 @@ extension SidecarCore {
 
     /// Retires a session in favor of a newer one, and moves its offered flows if it is unresponsive.
     mutating func failOver(_ old: LinkID, to new: LinkID) {
-        retire(old, inFavourOf: new, or: old)
+        retireSession(old, inFavourOf: new, or: old)
         guard let link = links[old], link.liveness.isUnresponsive else { return }
         for id in link.flows.values.sorted() {
             guard let flow = flows[id], flow.direction == .outbound else { continue }
             if flow.isOffered {
-                move(id, .unreachable, notifyPeer: true)
+                retryOnAnotherInstance(id, .unreachable, notifyPeer: true)
             } else if flow.port.protocol == .udp {
                 // Close UDP flows. The next datagram creates a new association.
                 cut(id, .sessionLost, notifyPeer: true)
@@ -146,7 +146,7 @@ extension SidecarCore {
     }
 
     /// Cuts the flows that are still opening. Their programs can reconnect over the newer session.
-    private mutating func cutUnanswered(on link: Link) {
+    private mutating func cutOpeningFlows(on link: Link) {
         for id in link.flows.values.sorted() {
             guard let flow = flows[id], flow.direction == .outbound, flow.phase == .opening else { continue }
             cut(id, .sessionLost, notifyPeer: true)
@@ -173,7 +173,7 @@ extension SidecarCore {
     // MARK: Address changes
 
     /// Probes the sessions with an instance whose announced addresses have changed.
-    mutating func instanceMoved(_ instance: InstanceID, _ name: WorkloadName) {
+    mutating func handleInstanceAddressChange(_ instance: InstanceID, _ name: WorkloadName) {
         // Cancel any pending dial to the old address, because it would block the new dial.
         if let dial = callees[name]?.providers[instance]?.link {
             callees[name]?.providers[instance]?.link = nil
@@ -194,12 +194,12 @@ extension SidecarCore {
     }
 
     /// Probes and redials all callees after this host's addresses have changed.
-    mutating func hostMoved() {
+    mutating func handleHostAddressChange() {
         for name in callees.keys.sorted() {
             let instances = callees[name]?.providers.keys.sorted {
                 $0.bytes.lexicographicallyPrecedes($1.bytes)
             }
-            for instance in instances ?? [] { instanceMoved(instance, name) }
+            for instance in instances ?? [] { handleInstanceAddressChange(instance, name) }
             connect(name)
         }
     }

@@ -34,7 +34,7 @@ extension SidecarCore {
             if configuration.hasState, address == ranges.own.stateEndpoint.address {
                 return effects.append(.answer(query, .pointer(MeshNames.state)))
             }
-            effects.append(.answer(query, pointer(to: address)))
+            effects.append(.answer(query, reverseLookupAnswer(to: address)))
         case .outside:
             guard spoken == question.name, !egress.isListed(spoken),
                 let (name, subject) = instanceQuery(spoken, query)
@@ -43,7 +43,7 @@ extension SidecarCore {
         }
     }
 
-    private mutating func pointer(to address: IPAddress) -> NameAnswer {
+    private mutating func reverseLookupAnswer(to address: IPAddress) -> NameAnswer {
         guard let asked = addresses?.v4(of: address), let workload = addresses?.workload(at: asked) else {
             return .nameError
         }
@@ -74,7 +74,7 @@ extension SidecarCore {
         let full = name + ".mesh"
         if configuration.hasState, full == MeshNames.state { return full }
         if case .workload(let workload) = MeshNames.parse(full, namespace: configuration.workload.namespace),
-            isKnown(workload)
+            isKnownWorkload(workload)
         {
             return full
         }
@@ -90,12 +90,12 @@ extension SidecarCore {
             return callees[workload]?.listeners.isEmpty == false
         }
         let choice = open.isEmpty ? known : open
-        return choice[turn(of: query, among: choice.count)]
+        return choice[rotationIndex(of: query, among: choice.count)]
     }
 
     /// Returns a rotation index. The query number is hashed, since alternating A and AAAA queries would bias
     /// it.
-    func turn(of query: QueryID, among count: Int) -> Int {
+    func rotationIndex(of query: QueryID, among count: Int) -> Int {
         Int((query.number &* 0x9E37_79B9_7F4A_7C15) >> 33) % count
     }
 
@@ -117,7 +117,7 @@ extension SidecarCore {
                 wantsV6 ? VirtualAddresses.v6(of: address, domain: addresses.domain) : IPAddress(v4: address))
         }
         guard !found.isEmpty else { return nil }
-        let first = turn(of: query, among: found.count)
+        let first = rotationIndex(of: query, among: found.count)
         return .addresses(Array(found[first...] + found[..<first]))
     }
 
@@ -128,23 +128,24 @@ extension SidecarCore {
         }
     }
 
-    func isKnown(_ name: WorkloadName) -> Bool {
+    func isKnownWorkload(_ name: WorkloadName) -> Bool {
         name == configuration.workload || callees[name] != nil || callers[name] != nil
     }
 
     private mutating func handleNameQuery(
-        _ query: QueryID, _ question: NameQuestion, about name: WorkloadName, _ subject: HeldQuery.Subject
+        _ query: QueryID, _ question: NameQuestion, about name: WorkloadName,
+        _ subject: PendingNameQuery.Subject
     ) {
-        guard isKnown(name) else {
+        guard isKnownWorkload(name) else {
             recordRefusal(name, question)
             return effects.append(.answer(query, .nameError))
         }
         guard question.kind == .a || (question.kind == .aaaa && hasIPv6 && !question.isPaired) else {
             return effects.append(.answer(query, .noData))
         }
-        let held = HeldQuery(name: name, subject: subject, wantsV6: question.kind == .aaaa)
+        let held = PendingNameQuery(name: name, subject: subject, wantsV6: question.kind == .aaaa)
         guard let callee = callees[name], !callee.isSettled || isStarting(name),
-            !isSibling(name) || !callee.providers.isEmpty
+            !isOwnReplicatedWorkload(name) || !callee.providers.isEmpty
         else {
             return answer(query, held)
         }
@@ -158,15 +159,16 @@ extension SidecarCore {
         callees[name]?.queries.append(query)
         queries[query] = held
         timers.set(.query(query), at: max(now.monotonic, since + Limits.queryHold))
-        want(name)
+        startUsingCallee(name)
     }
 
-    private mutating func answer(_ query: QueryID, _ held: HeldQuery) {
+    private mutating func answer(_ query: QueryID, _ held: PendingNameQuery) {
         let name: WorkloadName = held.name
         var found: [UInt32] = []
         switch held.subject {
-        case .workload(let spoken): if isList(spoken, of: name) { found = list(of: name, query) }
-        case .list: found = list(of: name, query)
+        case .workload(let spoken):
+            if resolvesToAllInstances(spoken, of: name) { found = instanceAddresses(of: name, query) }
+        case .list: found = instanceAddresses(of: name, query)
         case .version(let version):
             guard hasInstance(.version(version), of: name) else {
                 return effects.append(.answer(query, .nameError))
@@ -198,7 +200,7 @@ extension SidecarCore {
         guard name == configuration.workload else {
             return callees[name]?.address ?? callers[name] ?? addresses?.address(of: name)
         }
-        return (isSibling(name) ? nil : callees[name]?.address) ?? ownAddress?.v4
+        return (isOwnReplicatedWorkload(name) ? nil : callees[name]?.address) ?? ownAddress?.v4
     }
 
     mutating func answerQueries(about name: WorkloadName) {
@@ -213,7 +215,7 @@ extension SidecarCore {
     }
 
     /// Answers a delayed DNS query when its timeout expires, even if the address has no listener yet.
-    mutating func queryTimedOut(_ query: QueryID) {
+    mutating func handleNameQueryTimeout(_ query: QueryID) {
         guard let held = queries.removeValue(forKey: query) else { return }
         callees[held.name]?.queries.removeAll { $0 == query }
         answer(query, held)
@@ -237,7 +239,7 @@ extension SidecarCore {
         guard open != wanted else { return }
         var all: [IPAddress] = [IPAddress(v4: address)]
         if let alias = ranges.alias { all.append(IPAddress(v4: alias.counterpart(of: address))) }
-        if let twin = ipv6Twin(of: all[0]) { all.append(twin) }
+        if let twin = ipv6Equivalent(of: all[0]) { all.append(twin) }
         for address in all {
             for port in open.subtracting(wanted).sorted() { effects.append(.unlisten(address, port)) }
             for port in wanted.subtracting(open).sorted() { effects.append(.listen(address, port)) }
@@ -250,13 +252,13 @@ extension SidecarCore {
     }
 
     /// Returns the IPv6 equivalent of a virtual address, or nil if the datapath has no IPv6.
-    package func ipv6Twin(of address: IPAddress) -> IPAddress? {
+    package func ipv6Equivalent(of address: IPAddress) -> IPAddress? {
         guard hasIPv6, let domain = addresses?.domain, let number = address.v4 else { return nil }
         return VirtualAddresses.v6(of: number, domain: domain)
     }
 
     /// Enables IPv6, and opens an IPv6 listener for each existing listener.
-    mutating func openIPv6() {
+    mutating func enableIPv6() {
         guard !hasIPv6, let addresses else { return }
         hasIPv6 = true
         for name in callees.keys.sorted() {
@@ -284,10 +286,10 @@ extension SidecarCore {
     }
 
     /// Assigns each configured callee an address, and opens listeners for its configured ports.
-    mutating func openCallees() {
+    mutating func setUpCallees() {
         guard addresses != nil else { return }
         var hasNew = false
-        for (name, interest) in interests where callees[name] == nil {
+        for (name, interest) in calledPorts where callees[name] == nil {
             guard let (address, isNew) = addresses?.assign(peer: name) else { continue }
             hasNew = hasNew || isNew
             callees[name] = Callee(interest: interest, address: address)
@@ -303,7 +305,9 @@ extension SidecarCore {
             {
                 callees[name]?.routes.subsets[.ownHost] = SubsetRoute(isWanted: true)
             }
-            if callees[name]?.interest == .anyPort || isPublished || isSibling(name) { want(name) }
+            if callees[name]?.interest == .anyPort || isPublished || isOwnReplicatedWorkload(name) {
+                startUsingCallee(name)
+            }
         }
     }
 
@@ -312,8 +316,8 @@ extension SidecarCore {
     }
 
     /// The ports that this workload may call on each callee, derived from `calls`. An entry without a port means all ports.
-    var interests: [WorkloadName: CallInterest] {
-        var interests: [WorkloadName: CallInterest] = [:]
+    var calledPorts: [WorkloadName: CalledPorts] {
+        var interests: [WorkloadName: CalledPorts] = [:]
         let callsOwn: Bool = configuration.callsOwnInstances || statement != nil
         for call in configuration.calls where call.target != configuration.workload || callsOwn {
             switch (interests[call.target], call.port) {

@@ -8,7 +8,7 @@ import Workloads
 
 extension SidecarCore {
     /// Whether an echo request to this address may pass.
-    package func passesPing(to address: IPAddress) -> Bool {
+    package func allowsPing(to address: IPAddress) -> Bool {
         guard let number = addresses?.v4(of: address),
             ranges.own.isDialableAddress(IPv4Address(number: number))
         else {
@@ -27,13 +27,13 @@ extension SidecarCore {
     }
 
     /// Discovers the callee and probes its sessions, so that later echo requests reflect its state.
-    mutating func pinged(_ address: IPAddress) {
+    mutating func handlePing(_ address: IPAddress) {
         guard !isStopping, let number = addresses?.v4(of: address),
             let name = addresses?.workload(at: number),
             let callee = callees[name]
         else { return }
-        if callee.sessions.isEmpty { want(name) }
-        if let subset = subset(at: number) { want(subset, of: name) }
+        if callee.sessions.isEmpty { startUsingCallee(name) }
+        if let subset = subset(at: number) { startUsingSubset(subset, of: name) }
         for link in callee.sessions { expectReply(of: link) }
     }
 }

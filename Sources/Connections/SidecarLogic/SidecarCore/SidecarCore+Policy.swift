@@ -7,7 +7,7 @@
 //   reauthorized, and sessions with revoked certificates are closed. The new head is then sent to all peers
 //   and the node, which fetch the policy if they lack it.
 //
-//   The shell parses and indexes a large policy on a background thread (`readPolicy`, `policyRead`). Until it
+//   The shell parses and indexes a large policy on a background thread (`readPolicy`, `handleParsedPolicy`). Until it
 //   finishes, the previous policy is enforced and reported.
 //
 //   While a policy propagates, two sidecars' heads differ. Their flows continue, each end enforcing its
@@ -30,10 +30,10 @@ extension SidecarCore {
     }
 
     /// The heads (version identifiers) of the policies in force, as reported to peers.
-    var policyHeads: [PolicyHead] { authorizer.heads }
+    var policyHeads: [PolicyHead] { authorizer.policyHeads }
 
     /// The policy head (version identifier) that is written into flow records and verdicts.
-    var policyHead: PolicyHead? { authorizer.heads.first }
+    var policyHead: PolicyHead? { authorizer.policyHeads.first }
 
     // MARK: Inputs
 
@@ -43,32 +43,34 @@ extension SidecarCore {
             earlyPolicy = bytes
             return
         }
-        apply(exchange?.take(bytes, from: nil, bundle: bundle) ?? [])
+        apply(exchange?.receive(bytes, from: nil, bundle: bundle) ?? [])
     }
 
     mutating func handleBeacon(_ bytes: [UInt8]) {
-        apply(exchange?.take(beacon: bytes, from: nil, at: now) ?? [])
+        apply(exchange?.receive(beacon: bytes, from: nil, at: now) ?? [])
     }
 
-    mutating func policyMessage(_ message: PolicyMessage, from peer: PolicyPeer) {
+    mutating func handlePolicyMessage(_ message: PolicyMessage, from peer: PolicyPeer) {
         guard let bundle = credential?.bundle else { return }
         apply(exchange?.handle(message, from: peer, bundle: bundle, at: now) ?? [])
-        apply(exchange?.judgeEarlyBeacon(at: now) ?? [])
+        apply(exchange?.verifyDeferredBeacon(at: now) ?? [])
     }
 
     /// Handles a large policy that was parsed in the background.
-    mutating func policyRead(_ result: Result<ReadPolicy, PolicyError>, as head: PolicyHead) {
+    mutating func handleParsedPolicy(_ result: Result<ParsedPolicy, PolicyError>, as head: PolicyHead) {
         guard let bundle = credential?.bundle else { return }
         readPolicy = try? result.get()
-        apply(exchange?.read(result.map(\.signed), as: head, bundle: bundle, at: now.monotonic) ?? [])
+        apply(
+            exchange?.finishParsing(result.map(\.signed), as: head, bundle: bundle, at: now.monotonic) ?? [])
         readPolicy = nil
-        apply(exchange?.judgeEarlyBeacon(at: now) ?? [])
+        apply(exchange?.verifyDeferredBeacon(at: now) ?? [])
     }
 
     /// Compiles a policy, reusing an existing index if possible. A policy whose signing key is revoked is compiled as an empty
     /// policy with the same head, so it denies nothing.
     private func compiled(_ policy: SignedPolicy) -> CompiledPolicy {
-        guard exchange?.store.policies.standing.contains(where: { $0.head == policy.head }) != false else {
+        guard exchange?.store.policies.validPolicies.contains(where: { $0.head == policy.head }) != false
+        else {
             let ended = policy.document
             let empty = PolicyDocument(
                 trustDomain: ended.trustDomain, epoch: ended.epoch, issuedAt: ended.issuedAt, mode: .enforce,
@@ -82,65 +84,65 @@ extension SidecarCore {
     }
 
     /// Handles a policy head reported by `peer`.
-    mutating func policyOffered(_ head: PolicyHead, by peer: PolicyPeer) {
-        apply(exchange?.heard(head, from: peer, at: now.monotonic) ?? [])
+    mutating func handlePolicyHead(_ head: PolicyHead, by peer: PolicyPeer) {
+        apply(exchange?.handleHead(head, from: peer, at: now.monotonic) ?? [])
     }
 
-    mutating func policyPeerLeft(_ peer: PolicyPeer) {
-        apply(exchange?.left(peer, at: now.monotonic) ?? [])
+    mutating func removePolicyPeer(_ peer: PolicyPeer) {
+        apply(exchange?.removePeer(peer, at: now.monotonic) ?? [])
     }
 
-    mutating func policyAnswerDue() { apply(exchange?.deadline(at: now.monotonic) ?? []) }
+    mutating func handlePolicyFetchTimeout() { apply(exchange?.handleDeadline(at: now.monotonic) ?? []) }
 
     // MARK: Minimum policy required by the certificate
 
     /// Adopts the minimum policy that the certificate requires.
-    mutating func adoptFloor(of credential: Credential, isFirst: Bool) {
+    mutating func adoptMinimumPolicy(of credential: Credential, isFirst: Bool) {
         if isFirst { exchange = PolicyExchange(domain: credential.bundle.id, readsAside: true) }
-        exchange?.trustChanged()
+        exchange?.clearRejectedPolicies()
         let head = credential.policyHead
         let known = authorizer.standing?.head
         if let known, known.epoch >= head.epoch {
-            adoptStanding(credential, floor: known)
-        } else if !isFirst, let known, exchange?.store.wants(head) == true {
-            adoptStanding(credential, floor: known)
+            updateOwnAuthorization(credential, floor: known)
+        } else if !isFirst, let known, exchange?.store.needsPolicy(head) == true {
+            updateOwnAuthorization(credential, floor: known)
             isPolicyDeadlineExtended = false
             timers.set(.policyFloor, at: now.monotonic + Limits.policyArrivalDuration)
         } else {
-            adoptStanding(credential, floor: head)
+            updateOwnAuthorization(credential, floor: head)
         }
         if let early = earlyPolicy {
             earlyPolicy = nil
             handleStoredPolicy(early)
         }
-        if exchange?.store.wants(head) == true, isNodeConnected { policyOffered(head, by: .node) }
+        if exchange?.store.needsPolicy(head) == true, isNodeConnected { handlePolicyHead(head, by: .node) }
     }
 
     /// Enforces the minimum policy that a renewed certificate requires, after the grace period for fetching it has expired.
-    mutating func policyFloorDue() {
+    mutating func enforceMinimumPolicy() {
         guard let credential else { return }
-        if exchange?.isReading == true, !isPolicyDeadlineExtended {
+        if exchange?.isParsing == true, !isPolicyDeadlineExtended {
             isPolicyDeadlineExtended = true
             return timers.set(.policyFloor, at: now.monotonic + Limits.policyReadingDuration)
         }
-        adoptStanding(credential, floor: credential.policyHead)
-        if authorizer.isBehind {
+        updateOwnAuthorization(credential, floor: credential.policyHead)
+        if authorizer.lacksRequiredPolicy {
             log(
                 .error,
                 "blocking all connections: policy \(credential.policyHead) has not arrived, "
                     + "but this workload's certificate requires it"
             )
         }
-        redecide()
+        reauthorizeFlows()
         sendAllVerdicts()
     }
 
-    private mutating func adoptStanding(_ credential: Credential, floor: PolicyHead) {
+    private mutating func updateOwnAuthorization(_ credential: Credential, floor: PolicyHead) {
         guard let subject = PolicySubject(credential.certificate, issuer: credential.chain.first) else {
             return
         }
         authorizer.adopt(
-            Authorizer.Standing(
+            Authorizer.OwnCertificateState(
                 notAfter: credential.validUntil, head: floor, subject: subject,
                 domain: credential.bundle.id))
     }
@@ -157,7 +159,8 @@ extension SidecarCore {
             case .adopted(let policy): adopt(policy)
             case .conflict(let policy): adopt(rival: policy)
             case .beacon(let bytes, let sender): extendFreshness(by: bytes, from: sender)
-            case .refused(let error, let peer): log(.warning, "policy\(origin(peer)) refused: \(error)")
+            case .refused(let error, let peer):
+                log(.warning, "policy\(originDescription(peer)) refused: \(error)")
             }
         }
         if let due = exchange?.nextDeadline {
@@ -167,7 +170,7 @@ extension SidecarCore {
         }
     }
 
-    private func origin(_ peer: PolicyPeer?) -> String {
+    private func originDescription(_ peer: PolicyPeer?) -> String {
         switch peer {
         case .node?: " from the node"
         case .link(let id)?: " from \(links[id]?.peer?.workload.description ?? "a peer")"
@@ -186,14 +189,14 @@ extension SidecarCore {
     }
 
     private mutating func adopt(_ policy: SignedPolicy) {
-        let asksAgain = authorizer.policy?.asksForBeacons != true && !policy.document.freshnessKeys.isEmpty
+        let asksAgain = authorizer.policy?.requiresBeacons != true && !policy.document.freshnessKeys.isEmpty
         // When a new policy starts to require freshness beacons, grant a grace period, because open flows didn't need a beacon
         // before. At startup there are no such flows.
         if asksAgain, let floor = authorizer.standing?.head, policy.head.epoch > floor.epoch {
-            exchange?.beginFreshness(at: now.monotonic)
+            exchange?.startFreshnessGracePeriod(at: now.monotonic)
         }
         var inForce = PolicyInForce(compiled(policy), at: now)
-        for rival in exchange?.store.rivals ?? [] { inForce.add(rival: compiled(rival)) }
+        for rival in exchange?.store.concurrentPolicies ?? [] { inForce.add(rival: compiled(rival)) }
         inForce.freshUntil = exchange?.freshness.until
         authorizer.adopt(inForce)
         let document = policy.document
@@ -202,7 +205,7 @@ extension SidecarCore {
             "policy \(policy.head) in force: \(document.ruleCount) rules, \(document.mode.name),"
                 + " unmatched \(document.unmatched.name)")
         effects.append(.persistPolicy(policy.encoded))
-        policyChanged()
+        propagatePolicyChange()
     }
 
     private mutating func adopt(rival policy: SignedPolicy) {
@@ -219,15 +222,15 @@ extension SidecarCore {
                 + " (\(policyHeads.map(\.description).joined(separator: " and "))): the strictest verdict"
                 + " applies until a new policy replaces them")
         effects.append(.persistPolicy(policy.encoded))
-        policyChanged()
+        propagatePolicyChange()
     }
 
-    private mutating func policyChanged() {
-        adoptSplits()
-        redecide()
-        closeRevoked()
+    private mutating func propagatePolicyChange() {
+        applyTrafficSplits()
+        reauthorizeFlows()
+        closeRevokedSessions()
         recheckPolicyAgreement()
-        armPolicyChange()
+        schedulePolicyChangeTimer()
         sendAllVerdicts()
         for id in links.keys.sorted() { sendPolicyHeads(on: id) }
         sendPolicyHeadsToNode()
@@ -237,14 +240,14 @@ extension SidecarCore {
     mutating func sendPolicyHeadsToNode() {
         guard isNodeConnected else { return }
         for message in exchange?.openingMessages ?? [] { effects.append(.tellNode(message)) }
-        if let head = credential?.policyHead, exchange?.store.wants(head) == true {
-            policyOffered(head, by: .node)
+        if let head = credential?.policyHead, exchange?.store.needsPolicy(head) == true {
+            handlePolicyHead(head, by: .node)
         }
     }
 
     /// Closes the sessions with revoked peers, or all sessions if our certificate is revoked.
-    private mutating func closeRevoked() {
-        let isOwn = authorizer.isOwnRevoked
+    private mutating func closeRevokedSessions() {
+        let isOwn = authorizer.isOwnCertificateRevoked
         if isOwn { log(.error, "this workload's certificate is revoked: all sessions closed") }
         for id in links.keys.sorted() {
             guard let peer = links[id]?.peer, isOwn || authorizer.isRevoked(peer.subject) else { continue }
@@ -267,13 +270,13 @@ extension SidecarCore {
     private mutating func recheckPolicyAgreement() {
         for (id, link) in links {
             guard let peer = link.peer, let head = peer.head else { continue }
-            agree(on: head, statedAt: peer.statedAt, on: id)
+            renewLeaseIfAgreed(on: head, statedAt: peer.statedAt, on: id)
         }
     }
 
     /// Renews the session's lease if the peer's policy head matches a local one. Flows are authorized only while both ends
     /// enforce the same policy.
-    mutating func agree(on head: PolicyHead, statedAt: MonotonicTime, on id: LinkID) {
+    mutating func renewLeaseIfAgreed(on head: PolicyHead, statedAt: MonotonicTime, on id: LinkID) {
         guard let peer = links[id]?.peer, policyHeads.contains(head) else { return }
         links[id]?.peer?.hasAgreed = true
         let end = max(peer.leaseEnd, statedAt + Limits.lease)
@@ -283,7 +286,7 @@ extension SidecarCore {
 
     // MARK: Time-dependent policy changes
 
-    mutating func armPolicyChange() {
+    mutating func schedulePolicyChangeTimer() {
         if let next = authorizer.policy?.nextChange(after: now) {
             timers.set(.policyChange, at: next)
         } else {
@@ -292,21 +295,21 @@ extension SidecarCore {
     }
 
     /// Reauthorizes flows when a time window opens or closes, or a lock or the last beacon expires.
-    mutating func policyChangeDue() {
-        authorizer.raise()
-        redecide()
+    mutating func handlePolicyChangeTimer() {
+        authorizer.invalidatePermits()
+        reauthorizeFlows()
         sendAllVerdicts()
-        armPolicyChange()
+        schedulePolicyChangeTimer()
     }
 
     private mutating func extendFreshness(by beacon: [UInt8], from sender: PolicyPeer?) {
         let wasFresh = authorizer.policy?.freshUntil.map { now.monotonic < $0 } ?? false
-        authorizer.prolong(until: exchange?.freshness.until)
-        armPolicyChange()
+        authorizer.extendPolicyFreshness(until: exchange?.freshness.until)
+        schedulePolicyChangeTimer()
         if sender != .node, isNodeConnected { effects.append(.tellNode(.beacon(beacon))) }
         for id in links.keys.sorted() where sender != .link(id) { send(.beacon(beacon), on: id) }
         guard !wasFresh else { return }
-        redecide()
+        reauthorizeFlows()
         sendAllVerdicts()
     }
 }

@@ -12,11 +12,11 @@ extension SidecarCore {
             entries: configuration.publish.enumerated().map { index, publication in
                 PortProxyRules.Entry(
                     publication: publication,
-                    decision: isUnrecordable
+                    decision: isBlockedByRecordQueue
                         ? .deny("cannot write flow records", .unrecorded)
-                        : authorizer.mayEnter(publication, index, at: now),
+                        : authorizer.mayAdmitOutsideClients(publication, index, at: now),
                     way: configuration.forwardingTarget(of: publication))
-            }, own: ownAddress, ownV6: ownAddress.flatMap(ipv6Twin))
+            }, own: ownAddress, ownV6: ownAddress.flatMap(ipv6Equivalent))
         guard rules != portProxyRules else { return }
         portProxyRules = rules
         for (id, flow) in flowsAndBalancedConnections(where: { $0.publication != nil }).sorted(by: {
@@ -42,7 +42,7 @@ extension SidecarCore {
             phase: .waiting, since: now.monotonic)
         flow.publication = line
         if line.isOnOwnHost { flow.route.subset = .ownHost }
-        begin(id, flow)
+        routeOutboundFlow(id, flow)
     }
 
     mutating func handlePortProxyReports(_ reports: [PortProxyReport]) {
@@ -58,7 +58,7 @@ extension SidecarCore {
         let own = credential.certificate
         let way =
             report.callee.map { PortTarget(port: report.port, callee: $0, target: report.port.port) }
-            ?? portProxyRules.way(of: report.port)
+            ?? portProxyRules.forwardingTarget(of: report.port)
         let callee = way.map {
             SPIFFEIdentity(trustDomain: own.contents.trustDomain, subject: .workload($0.callee)).description
         }
@@ -71,8 +71,8 @@ extension SidecarCore {
             }
         return FlowRecord(
             time: now.wall, event: event, flow: nil, direction: .inbound, port: port,
-            source: FlowRecord.End(identity: "", version: "", endpoint: report.client),
-            destination: FlowRecord.End(
+            source: FlowRecord.Party(identity: "", version: "", endpoint: report.client),
+            destination: FlowRecord.Party(
                 identity: callee ?? own.subjectText, version: callee == nil ? own.workloadVersion : "",
                 endpoint: ownAddress.map { Endpoint($0, report.port.port) }),
             isAllowed: event != .denied, rule: report.rule,

@@ -38,7 +38,7 @@ extension SidecarCore {
         guard !isStopping, let address = addresses?.v4(of: dial.destination.address) else {
             return effects.append(.releaseDial(id))
         }
-        if holdForInstance(id, at: address) { return }
+        if holdDialForInstance(id, at: address) { return }
         guard let name = addresses?.workload(at: address), let callee = callees[name],
             callee.interest.covers(port), !sessions(of: name, in: subset(at: address)).isEmpty,
             !hasListener(port, of: callee, at: address),
@@ -59,7 +59,7 @@ extension SidecarCore {
         lastPortQuery += 1
         callees[name]?.held = HeldDials(
             asked: callee.held.next, awaited: Set(callee.sessions), question: lastPortQuery)
-        for link in callee.sessions { ask(link, callee.interest, lastPortQuery) }
+        for link in callee.sessions { sendPortQuery(link, callee.interest, lastPortQuery) }
         timers.set(.question(name), at: now.monotonic + Limits.portQueryTimeout)
         if callee.sessions.isEmpty { finishPortQuery(name) }
     }
@@ -70,14 +70,14 @@ extension SidecarCore {
         guard !callee.held.asked.isEmpty else { return effects.append(.send(id, .calls(callee.interest))) }
         callees[name]?.held.awaited.formIntersection(callee.sessions)
         callees[name]?.held.awaited.insert(id)
-        ask(id, callee.interest, callee.held.question)
+        sendPortQuery(id, callee.interest, callee.held.question)
     }
 
     /// Asks a callee instance for its current ports. A peer of release 0.1.0, recognized by its never reporting a trust bundle,
     /// gets a plain CALLS frame, because it would close the session on a numbered query.
     ///
     /// - Parameter question: the query's number, or 0 if any reply is sufficient.
-    mutating func ask(_ id: LinkID, _ interest: CallInterest, _ question: UInt64) {
+    mutating func sendPortQuery(_ id: LinkID, _ interest: CalledPorts, _ question: UInt64) {
         let isEarly = links[id]?.peerBundle == nil
         effects.append(.send(id, isEarly ? .calls(interest) : .ask(interest, question)))
     }
@@ -131,7 +131,7 @@ extension SidecarCore {
     }
 }
 
-extension CallInterest {
+extension CalledPorts {
     func covers(_ port: ServicePort) -> Bool {
         switch self {
         case .anyPort: true

@@ -7,12 +7,12 @@ import Workloads
 
 extension WorkloadConfiguration {
     /// Whether port discovery includes the program's UDP sockets.
-    package var findsDatagramPorts: Bool {
+    package var discoversUDPPorts: Bool {
         serves.contains(.any) || network.lastPorts.keys.contains { $0.protocol == .udp }
     }
 
     /// Returns the ports that the workload serves, given the program's listening sockets.
-    func served(of listeners: [ProgramListener]) -> [ServicePort] {
+    func servedPorts(of listeners: [ProgramListener]) -> [ServicePort] {
         guard !serves.isEmpty else {
             return Set(listeners.filter { !$0.isLocal && $0.port.protocol == .tcp }.map(\.port)).sorted()
         }
@@ -48,7 +48,7 @@ package struct ProgramListener: Hashable, Sendable {
 
 extension SidecarCore {
     /// The ports that callers may be allowed to use, configured or discovered.
-    package var serves: [ServicePort] { authorizer.serves }
+    package var servedPorts: [ServicePort] { authorizer.servedPorts }
 
     /// Updates the served ports from a scan of the program's sockets.
     mutating func updateListeningPorts(on listeners: [ProgramListener]) {
@@ -56,7 +56,7 @@ extension SidecarCore {
         guard configuration.servesDetectedPorts, !isStopping, !isLeaving else { return }
         let since = portsAwaitedSince ?? now.monotonic
         portsAwaitedSince = since
-        let open = configuration.served(of: withoutClients(listeners))
+        let open = configuration.servedPorts(of: excludingClientSockets(listeners))
         // Keep serving closed ports that still have inbound flows, because a program may close its listener and keep using the
         // accepted connections.
         let left = authorizer.found.filter { port in
@@ -68,7 +68,7 @@ extension SidecarCore {
         let isChanged = found != authorizer.found
         if isChanged {
             authorizer.adopt(found: found)
-            redecide()
+            reauthorizeFlows()
             downPorts.formIntersection(found)
         }
         downPorts.formUnion(published.subtracting(found))
@@ -82,7 +82,7 @@ extension SidecarCore {
 
     /// Filters out short-lived UDP sockets, such as those of DNS lookups. A possible client socket is included once it has stayed
     /// open long enough, or when a caller sends a port query because its datagram found no listener.
-    private mutating func withoutClients(_ listeners: [ProgramListener]) -> [ProgramListener] {
+    private mutating func excludingClientSockets(_ listeners: [ProgramListener]) -> [ProgramListener] {
         let doubtful = listeners.filter { $0.mayBeClient && !configuration.isInServedRange($0.port) }
         clientPortsSince = Dictionary(doubtful.map { ($0.port, clientPortsSince[$0.port] ?? now.monotonic) })
         { $1 }
@@ -111,7 +111,7 @@ extension SidecarCore {
         let found = Set((authorizer.found + openGatewayPorts).map(\.port))
         let isMissed =
             isAwaitingPorts
-            || interests.contains { (interest: CallInterest) -> Bool in
+            || interests.contains { (interest: CalledPorts) -> Bool in
                 switch interest {
                 case .anyPort: found.isEmpty
                 case .ports(let ports): !found.isSuperset(of: ports)

@@ -32,7 +32,7 @@ extension SidecarCore {
 
     /// Returns whether the instance can be asked to connect back to this sidecar. Instances on this host are never asked, because
     /// they are directly reachable.
-    func canRequestCallback(_ provider: Provider) -> Bool {
+    func canRequestCallback(_ provider: AnnouncedInstance) -> Bool {
         isNodeConnected && (endpoints.relays.isEmpty || detours.isOpen) && !endpoints.callable.isEmpty
             && provider.certificate.issuerKeyID != credential?.certificate.issuerKeyID
     }
@@ -46,16 +46,18 @@ extension SidecarCore {
         timers.set(.call(name, instance), at: now.monotonic + pause)
     }
 
-    mutating func callbackRequestDue(_ name: WorkloadName, _ instance: InstanceID) {
+    mutating func handleCallbackRequestTimer(_ name: WorkloadName, _ instance: InstanceID) {
         guard !isStopping, let callee = callees[name], let provider = callee.providers[instance],
             canRequestCallback(provider), now.monotonic < provider.expiry,
             !callee.sessions.contains(where: { isDirect($0, to: instance) })
         else { return }
         callees[name]?.providers[instance]?.requests &+= 1
-        ask(instance, of: name, provider)
+        requestCallback(instance, of: name, provider)
     }
 
-    private mutating func ask(_ instance: InstanceID, of name: WorkloadName, _ provider: Provider) {
+    private mutating func requestCallback(
+        _ instance: InstanceID, of name: WorkloadName, _ provider: AnnouncedInstance
+    ) {
         guard let topic = callees[name]?.topic else { return }
         lastLink += 1
         let id = LinkID(number: lastLink)
@@ -73,23 +75,23 @@ extension SidecarCore {
     /// Builds the callback request for the `askForCall` effect, or returns nil if the request is no longer needed.
     ///
     /// - Parameter number: a random value that is unique to this request, as is the ephemeral key.
-    package func callRoute(
-        for id: LinkID, _ number: CallNumber, ephemeral: X25519KeyPair, at now: Now
-    ) -> CallRoute? {
+    package func makeCallbackRequest(
+        for id: LinkID, _ number: CallbackID, ephemeral: X25519KeyPair, at now: Now
+    ) -> RoutedCallbackRequest? {
         guard case .awaitingCallback(let name, let instance)? = links[id]?.phase, let credential,
             let provider = callees[name]?.providers[instance]
         else { return nil }
-        let request = CallRequest(
+        let request = CallbackRequest(
             number: number, callee: instance, endpoints: endpoints.callable, time: now.wall)
         let sealed = try? request.sealed(
             to: provider.announcement.staticKey, by: credential, ephemeral: ephemeral)
         return sealed.map {
-            CallRoute(
+            RoutedCallbackRequest(
                 number: number, callee: instance, issuerKeyID: credential.certificate.issuerKeyID, sealed: $0)
         }
     }
 
-    mutating func callbackTimedOut(_ id: LinkID) {
+    mutating func handleCallbackTimeout(_ id: LinkID) {
         guard case .awaitingCallback? = links[id]?.phase else { return }
         links[id] = nil
         effects.append(.closeLink(id, .unreachable))
@@ -112,7 +114,7 @@ extension SidecarCore {
         for other in links.keys.sorted() where other != id {
             let attempt = dialledInstance(of: other) ?? awaitedInstance(of: other)
             guard let attempt, attempt == (name, instance) else { continue }
-            dialEnded(other, dialledInstance(of: other))
+            clearPendingDial(other, dialledInstance(of: other))
             timers.remove(.callbackTimeout(other))
             links[other] = nil
             effects.append(.closeLink(other, .duplicate))
@@ -122,7 +124,7 @@ extension SidecarCore {
     // MARK: Upgrading to a direct path
 
     /// Describes why the direct path failed. Returns nil for a direct session.
-    func obstacle(to instance: InstanceID, of name: WorkloadName, _ path: LinkPath) -> String? {
+    func directPathProblem(to instance: InstanceID, of name: WorkloadName, _ path: LinkPath) -> String? {
         guard path != .direct, let callee = callees[name] else { return nil }
         let endpoints = callee.providers[instance]?.announcement.ownEndpoints.filter {
             !$0.address.isLoopback
@@ -142,7 +144,7 @@ extension SidecarCore {
         )
     }
 
-    mutating func directPathRetryDue(_ id: LinkID) {
+    mutating func retryDirectPath(_ id: LinkID) {
         guard !isStopping, let link = links[id], link.path == .relayed, !link.isRetired,
             let name = link.peer?.workload, let instance = link.session?.certificate.instance
         else { return }
@@ -151,16 +153,16 @@ extension SidecarCore {
             return dialReplicaDirectly(instance)
         }
         if provider.link == nil { dial(instance, of: name, on: topic, isDirect: true) }
-        if canRequestCallback(provider) { ask(instance, of: name, provider) }
+        if canRequestCallback(provider) { requestCallback(instance, of: name, provider) }
     }
 
     /// Whether a new session on `path` supersedes `old`, because only `old` is relayed.
-    func isBetter(_ path: LinkPath, than old: LinkID) -> Bool {
+    func isBetterPath(_ path: LinkPath, than old: LinkID) -> Bool {
         path != .relayed && links[old]?.path == .relayed
     }
 
     /// Reactivates a retired session after the session that replaced it has closed.
-    mutating func reinstate(insteadOf link: Link) {
+    mutating func reactivateRetiredSession(insteadOf link: Link) {
         guard !link.isRetired, let instance = link.session?.certificate.instance else { return }
         let old = links.keys.sorted().first {
             links[$0]?.isRetired == true && links[$0]?.session?.certificate.instance == instance
@@ -178,12 +180,12 @@ extension SidecarCore {
     /// - Parameters:
     ///   - issuerKeyID: identifies the caller's host to the node.
     ///   - endpoints: the endpoints that the caller's host announces.
-    mutating func callRequested(_ sealed: [UInt8], _ issuerKeyID: [UInt8], _ endpoints: [Endpoint]) {
+    mutating func handleCallbackRequest(_ sealed: [UInt8], _ issuerKeyID: [UInt8], _ endpoints: [Endpoint]) {
         guard let credential, !isStopping else { return }
-        do throws(CallRefusal) {
+        do throws(CallbackRefusal) {
             guard callbackRateLimit.take(at: now.monotonic) else { throw .tooOften }
             let keys = [credential.staticKey] + (previousStaticKey.map { [$0] } ?? [])
-            let (request, caller) = try CallRequest.opened(
+            let (request, caller) = try CallbackRequest.opened(
                 sealed, by: keys, trusting: credential.bundle, at: now.wall)
             guard request.callee == instance else { throw .otherCallee }
             let age = request.time.milliseconds - now.wall.milliseconds
@@ -204,22 +206,25 @@ extension SidecarCore {
     }
 
     /// Throws unless this workload accepts the caller.
-    private func validate(_ caller: VerifiedIdentity) throws(CallRefusal) {
+    private func validate(_ caller: VerifiedIdentity) throws(CallbackRefusal) {
         guard let subject = PolicySubject(caller.certificate, issuer: caller.chain.issuer) else {
             throw .untrusted("not a workload certificate")
         }
         let name = subject.workload
-        guard !authorizer.isRevoked(subject), !authorizer.isOwnRevoked else { throw .revoked(name) }
+        guard !authorizer.isRevoked(subject), !authorizer.isOwnCertificateRevoked else {
+            throw .revoked(name)
+        }
         guard name != configuration.workload || !isReplica else { return }
         let isAccepted =
-            serves.contains { authorizer.mayServe(name, port: $0).isAllowed }
+            servedPorts.contains { authorizer.mayServe(name, port: $0).isAllowed }
             || configuration.servesDetectedPorts && configuration.accepts.contains { $0.from.matches(name) }
         guard isAccepted else { throw .notAccepted(name) }
     }
 
-    private func validate(_ endpoint: Endpoint, _ endpoints: [Endpoint]) throws(CallRefusal) {
+    private func validate(_ endpoint: Endpoint, _ endpoints: [Endpoint]) throws(CallbackRefusal) {
         let own = self.endpoints.all.filter { !self.endpoints.relays.contains($0) }
-        guard endpoint.address.isOfOthers, !own.contains(where: { $0.address == endpoint.address }) else {
+        guard endpoint.address.canBelongToRemoteHost, !own.contains(where: { $0.address == endpoint.address })
+        else {
             throw .near(endpoint)
         }
         guard endpoints.contains(where: { $0.address == endpoint.address }) else { throw .foreign(endpoint) }
@@ -229,7 +234,7 @@ extension SidecarCore {
 extension IPAddress {
     /// Whether another host may have this address: not loopback, link-local, multicast, or a cloud's metadata
     /// service.
-    var isOfOthers: Bool {
+    var canBelongToRemoteHost: Bool {
         if let v4 {
             let number = IPv4Address(number: v4)
             return AddressReach(number) != .never && !number.isLinkLocalOrMetadata

@@ -16,7 +16,7 @@ extension SidecarCore {
         // A flow that never reached an instance matched no rule, so record why the callee was unreachable instead.
         let rule = event == .refused && flow.rule.isEmpty ? unreachableReason(of: flow.workload) : flow.rule
         record(
-            event, direction: flow.direction, port: flow.port.recorded, workload: flow.workload,
+            event, direction: flow.direction, port: flow.port.portForRecords, workload: flow.workload,
             link: flow.link,
             flow: flow.id, source: flow.source, destination: flow.destination, rule: rule,
             isAllowed: flow.permit != nil, reason: reason, permit: isCounted ? flow.permit : nil,
@@ -24,12 +24,12 @@ extension SidecarCore {
     }
 
     /// Whether new flows must be refused, because the config requires flow records and the record queue is full.
-    var isUnrecordable: Bool { isRecordingPressed && configuration.records == .required }
+    var isBlockedByRecordQueue: Bool { isRecordingPressed && configuration.records == .required }
 
     mutating func setRecordQueueFull(_ isPressed: Bool) {
-        let before = isUnrecordable
+        let before = isBlockedByRecordQueue
         isRecordingPressed = isPressed
-        guard isUnrecordable != before else { return }
+        guard isBlockedByRecordQueue != before else { return }
         let what =
             isPressed
             ? "cannot write flow records, which the config requires: refusing new connections"
@@ -63,8 +63,8 @@ extension SidecarCore {
             .record(
                 FlowRecord(
                     time: now.wall, event: event, flow: flow, direction: direction, port: port,
-                    source: FlowRecord.End(identity: from.0, version: from.1, endpoint: source),
-                    destination: FlowRecord.End(identity: to.0, version: to.1, endpoint: destination),
+                    source: FlowRecord.Party(identity: from.0, version: from.1, endpoint: source),
+                    destination: FlowRecord.Party(identity: to.0, version: to.1, endpoint: destination),
                     isAllowed: isAllowed, rule: rule, head: head,
                     decisionEpoch: decisionEpoch.number, bytesSent: permit?.bytesSent ?? 0,
                     bytesReceived: permit?.bytesReceived ?? 0,

@@ -28,7 +28,8 @@ extension SidecarCore {
     mutating func recordRefusal(_ name: WorkloadName, _ question: NameQuestion) {
         recordAttempt(
             tried: MeshNames.dnsName(name, namespace: configuration.workload.namespace),
-            port: ServicePort(0, .tcp), rule: authorizer.mayName(name, port: 0).rule, workload: name,
+            port: ServicePort(0, .tcp), rule: authorizer.configurationDecision(name, port: 0).rule,
+            workload: name,
             isSecondHalf: question.kind == .aaaa)
     }
 
@@ -69,7 +70,7 @@ extension SidecarCore {
 
     /// Returns the explanation of why a port of the workload `name` has no listener.
     private func refusalReason(_ name: WorkloadName, _ port: ServicePort) -> String {
-        let named = authorizer.mayName(name, port: port.port)
+        let named = authorizer.configurationDecision(name, port: port.port)
         guard named.isAllowed, callees[name] != nil else { return named.rule }
         guard hasVerdicts(name) else { return unreachableReason(of: name) }
         guard let verdict = ports(of: name).first(where: { $0.port == port }) else { return Remedy.notServed }
@@ -101,9 +102,9 @@ extension SidecarCore {
         let visible = String(name.map { $0.isASCII && $0 > " " && $0 != "\u{7F}" ? $0 : "?" })
         let record = FlowRecord(
             time: now.wall, event: .denied, flow: nil, direction: .outbound, port: port,
-            source: FlowRecord.End(
+            source: FlowRecord.Party(
                 identity: own.subjectText, version: own.workloadVersion, endpoint: source),
-            destination: FlowRecord.End(
+            destination: FlowRecord.Party(
                 identity: identity ?? "", version: certificate?.workloadVersion ?? "", endpoint: destination),
             isAllowed: false, rule: rule, head: policyHead ?? credential.policyHead,
             decisionEpoch: decisionEpoch.number, bytesSent: 0, bytesReceived: 0, durationMilliseconds: 0,
@@ -113,7 +114,7 @@ extension SidecarCore {
     }
 
     /// Emits a record with the count of each repeated refusal. Called at shutdown.
-    mutating func recordRepetitions() {
+    mutating func recordRepeatedRefusals() {
         for record in refusals.takeRepetitions() { effects.append(.record(record)) }
     }
 }

@@ -18,18 +18,18 @@ import Primitives
 import SidecarProtocol
 
 extension SidecarCore {
-    mutating func armOwnTimers() {
+    mutating func scheduleCertificateTimers() {
         guard let life = credential?.lifetime else { return }
         timers.set(.ownExpiry, at: nextExpiryCheck(life.end))
-        timers.set(.renewal, at: monotonic(life.renewalTime(at: now.wall)))
-        timers.set(.renewalAlarm, at: monotonic(life.alarmTime))
+        timers.set(.renewal, at: monotonicTime(life.renewalTime(at: now.wall)))
+        timers.set(.renewalAlarm, at: monotonicTime(life.alarmTime))
     }
 
-    mutating func armExpiry(of id: LinkID) {
+    mutating func schedulePeerExpiry(of id: LinkID) {
         if let peer = links[id]?.peer { timers.set(.peerExpiry(id), at: nextExpiryCheck(peer.notAfter)) }
     }
 
-    private func monotonic(_ wall: WallTime) -> MonotonicTime {
+    private func monotonicTime(_ wall: WallTime) -> MonotonicTime {
         now.monotonic + now.wall.duration(until: wall)
     }
 
@@ -43,21 +43,21 @@ extension SidecarCore {
 
     // MARK: Renewal
 
-    mutating func renewalDue() {
+    mutating func requestRenewal() {
         guard let life = credential?.lifetime else { return }
         effects.append(.renewCredential)
         timers.set(.renewal, at: now.monotonic + life.retryDelay)
     }
 
-    mutating func renewalFailed(_ problem: String) {
+    mutating func handleRenewalFailure(_ problem: String) {
         renewalProblem = problem
         let isAlarming = credential?.lifetime.isRenewalOverdue(at: now.wall) ?? true
         log(isAlarming ? .warning : .notice, "certificate not renewed: \(problem)")
     }
 
-    mutating func renewalAlarmDue() {
+    mutating func warnIfRenewalIsOverdue() {
         guard let life = credential?.lifetime else { return }
-        guard life.isRenewalOverdue(at: now.wall) else { return armOwnTimers() }
+        guard life.isRenewalOverdue(at: now.wall) else { return scheduleCertificateTimers() }
         log(
             .warning,
             "certificate renewal is overdue at \(life.percentUsed(at: now.wall)) % of its lifetime; all"
@@ -66,7 +66,7 @@ extension SidecarCore {
     }
 
     /// Whether two thirds of our certificate's lifetime have passed.
-    package func isRenewalAlarming(at now: WallTime) -> Bool {
+    package func isRenewalOverdue(at now: WallTime) -> Bool {
         credential?.lifetime.isRenewalOverdue(at: now) ?? false
     }
 
@@ -77,23 +77,23 @@ extension SidecarCore {
         return now.wall >= standing.notAfter
     }
 
-    mutating func ownExpiryDue() {
+    mutating func checkOwnCertificateExpiry() {
         if isOwnCertificateExpired {
             log(.error, "this workload's certificate has expired: all sessions are closed until renewal")
-            expiryReached()
+            closeExpiredSessions()
         } else if let end = authorizer.standing?.notAfter {
             timers.set(.ownExpiry, at: nextExpiryCheck(end))
         }
     }
 
-    mutating func peerExpiryDue(_ id: LinkID) {
-        guard let peer = links[id]?.peer, now.wall >= peer.notAfter else { return armExpiry(of: id) }
-        expiryReached()
+    mutating func checkPeerCertificateExpiry(_ id: LinkID) {
+        guard let peer = links[id]?.peer, now.wall >= peer.notAfter else { return schedulePeerExpiry(of: id) }
+        closeExpiredSessions()
     }
 
-    private mutating func expiryReached() {
-        authorizer.raise()
-        redecide()
+    private mutating func closeExpiredSessions() {
+        authorizer.invalidatePermits()
+        reauthorizeFlows()
         for id in links.keys.sorted() {
             guard let peer = links[id]?.peer else { continue }
             if now.wall >= peer.notAfter || isOwnCertificateExpired { close(id, .expiry) }
@@ -105,12 +105,12 @@ extension SidecarCore {
     static let stepMilliseconds: Int64 = 1000
 
     /// Resets wall-clock deadlines and reauthorizes all flows after a clock step.
-    mutating func clockStepped() {
+    mutating func handleClockStep() {
         log(.notice, "the clock stepped; rechecking certificates and open connections")
-        armOwnTimers()
-        for id in links.keys.sorted() { armExpiry(of: id) }
-        expiryReached()
-        armPolicyChange()
+        scheduleCertificateTimers()
+        for id in links.keys.sorted() { schedulePeerExpiry(of: id) }
+        closeExpiredSessions()
+        schedulePolicyChangeTimer()
         sendAllVerdicts()
     }
 

@@ -24,7 +24,7 @@ import Workloads
 extension SidecarCore {
     /// Another replica that has announced itself.
     struct Replica {
-        var provider: Provider
+        var provider: AnnouncedInstance
         /// The link that this sidecar is dialling or has dialled to the replica.
         var link: LinkID?
         /// The number of failed dials and lost sessions since the replica was last reachable.
@@ -50,7 +50,7 @@ extension SidecarCore {
     // MARK: Announcements
 
     /// Handles a verified announcement from an instance of this workload.
-    mutating func replicaAnnounced(_ provider: Provider) {
+    mutating func handleReplicaAnnouncement(_ provider: AnnouncedInstance) {
         let id = provider.announcement.instance
         guard id != instance, isReplica,
             provider.certificate.contents.replica?.group == credential?.certificate.contents.replica?.group
@@ -77,13 +77,15 @@ extension SidecarCore {
     private mutating func makeRoomForReplica() {
         guard replicas.count >= knownReplicasMaximum else { return }
         let idle = replicas.filter { $0.value.link == nil && reachedReplicas[$0.key] == nil }
-        guard let last = idle.max(by: { SidecarCore.isLikelier($0, than: $1) })?.key else { return }
+        guard let last = idle.max(by: { SidecarCore.isMoreLikelyToRespond($0, than: $1) })?.key else {
+            return
+        }
         timers.remove(.redialReplica(last))
         replicas[last] = nil
     }
 
     /// Whether `one` is more likely to respond than `other`.
-    private static func isLikelier(
+    private static func isMoreLikelyToRespond(
         _ one: (key: InstanceID, value: Replica), than other: (key: InstanceID, value: Replica)
     ) -> Bool {
         if one.value.failures != other.value.failures { return one.value.failures < other.value.failures }
@@ -94,7 +96,7 @@ extension SidecarCore {
     mutating func applyReplicaTombstone(_ tombstone: Tombstone) {
         guard let replica = replicas[tombstone.instance],
             (try? tombstone.verify(certificate: replica.provider.certificate)) != nil,
-            tombstone.buries(replica.provider.announcement)
+            tombstone.cancels(replica.provider.announcement)
         else { return }
         timers.remove(.redialReplica(tombstone.instance))
         replicas[tombstone.instance] = nil
@@ -124,14 +126,16 @@ extension SidecarCore {
     private mutating func connectWaitingReplicas() {
         let waiting = replicas.filter { $0.value.isWaiting }
         guard !waiting.isEmpty else { return }
-        for (id, _) in waiting.sorted(by: { SidecarCore.isLikelier($0, than: $1) }).prefix(freeReplicaSlots) {
+        for (id, _) in waiting.sorted(by: { SidecarCore.isMoreLikelyToRespond($0, than: $1) }).prefix(
+            freeReplicaSlots)
+        {
             connectReplica(id)
         }
     }
 
     /// Revokes the replication permit of a link that is being removed, and schedules a redial.
     mutating func forgetReplica(on id: LinkID) {
-        forgetSubscriber(on: id)
+        retrySubscriberDial(on: id)
         links[id]?.replicaPermit?.revoke()
         links[id]?.replicaPermit = nil
         guard let peer = dialledReplica(of: id) ?? replica(at: id), var replica = replicas[peer] else {
@@ -175,7 +179,7 @@ extension SidecarCore {
     }
 
     /// Reauthorizes replication on all sessions, and reports changes to the shell.
-    mutating func decideReplicas() {
+    mutating func reauthorizeReplicas() {
         decideChannels()
         guard isReplica else { return }
         for id in links.keys.sorted() {
@@ -195,22 +199,22 @@ extension SidecarCore {
 
     /// Reauthorizes only the session that received a HEAD frame, if possible. Each session receives one every
     /// few seconds, so checking all of them would be quadratic in the domain's size.
-    mutating func decideReplicas(afterHeadOn id: LinkID) {
+    mutating func reauthorizeReplicas(afterHeadOn id: LinkID) {
         guard let permit = links[id]?.replicaPermit, let peer = links[id]?.peer,
             authorizer.mayReplicate(peer, at: now).isAllowed
-        else { return decideReplicas() }
+        else { return reauthorizeReplicas() }
         permit.confirm()
         decideChannels()
     }
 
     /// Reports all reachable replicas to the state store that has just started.
-    mutating func stateBegan() {
+    mutating func handleStateStoreStart() {
         isStateRunning = true
         updateReachableReplicas()
     }
 
     /// Closes the replica sessions, so that peers reconnect and send a hello to the restarted store.
-    mutating func stateEnded() {
+    mutating func handleStateStoreStop() {
         isStateRunning = false
         for id in links.keys.sorted() where replica(at: id) != nil { close(id, .sessionLost) }
     }
@@ -228,12 +232,12 @@ extension SidecarCore {
             replicas[peer]?.isWaiting = false
             timers.remove(.redialReplica(peer))
         }
-        for peer in SidecarCore.ordered(reachedReplicas.keys) {
+        for peer in SidecarCore.sortedInstances(reachedReplicas.keys) {
             reachedReplicas[peer] = open.removeValue(forKey: peer)
             if reachedReplicas[peer] == nil { effects.append(.replicaDown(peer)) }
         }
         if isStateRunning {
-            for peer in SidecarCore.ordered(open.keys)
+            for peer in SidecarCore.sortedInstances(open.keys)
             where reachedReplicas.count < replicaPeersMaximum {
                 reachedReplicas[peer] = open[peer]
                 effects.append(.replicaUp(peer))
@@ -252,7 +256,7 @@ extension SidecarCore {
         knownReplicasMaximum = known
     }
 
-    private static func ordered(_ peers: some Sequence<InstanceID>) -> [InstanceID] {
+    private static func sortedInstances(_ peers: some Sequence<InstanceID>) -> [InstanceID] {
         peers.sorted { $0.bytes.lexicographicallyPrecedes($1.bytes) }
     }
 
@@ -271,7 +275,7 @@ extension SidecarCore {
         effects.append(.send(link, .state(message)))
     }
 
-    mutating func replicated(_ message: [UInt8], on id: LinkID) {
+    mutating func handleStateMessage(_ message: [UInt8], on id: LinkID) {
         guard let peer = replica(at: id) else {
             log(
                 .warning,
@@ -291,8 +295,8 @@ extension Authorizer {
     /// Decides whether this workload's state may be exchanged with the peer.
     func mayReplicate(_ peer: Peer, at now: Now) -> Decision {
         guard peer.workload == configuration.workload else { return .deny("another workload's replica") }
-        if let refusal = refusal(of: peer, at: now) { return refusal }
-        if let refusal = refusalOfState(from: peer, at: now) { return refusal }
+        if let refusal = sessionDenial(of: peer, at: now) { return refusal }
+        if let refusal = replicationDenial(from: peer, at: now) { return refusal }
         return .allow("replica")
     }
 }

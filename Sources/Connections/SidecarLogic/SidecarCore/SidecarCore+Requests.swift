@@ -6,7 +6,7 @@ import SidecarProtocol
 import Workloads
 
 /// The properties of a connection that determine which HTTP requests it may carry.
-package struct RequestSubject: Hashable {
+package struct RequestConnectionInfo: Hashable {
     package let peer: PolicySubject
     package let isMarkedOutside: Bool
     /// The served port.
@@ -21,18 +21,19 @@ package struct RequestSubject: Hashable {
 
 extension SidecarCore {
     /// Returns the caller of an inbound flow, the served port that it connected to, and its source endpoint.
-    package func origin(of id: FlowHandle) -> (subject: RequestSubject, source: Endpoint)? {
+    package func origin(of id: FlowHandle) -> (subject: RequestConnectionInfo, source: Endpoint)? {
         guard let flow = flows[id], let link = flow.link, var peer = links[link]?.peer?.subject else {
             return nil
         }
         // Clear the per-instance fields, which no rule matches on, so that all instances of one version share a grant.
         (peer.instance, peer.serial, peer.guestTokenID, peer.issuerKeyID) = (nil, nil, nil, [])
         return (
-            RequestSubject(peer: peer, isMarkedOutside: flow.isMarkedOutside, port: flow.port), flow.source
+            RequestConnectionInfo(peer: peer, isMarkedOutside: flow.isMarkedOutside, port: flow.port),
+            flow.source
         )
     }
 
-    package func grant(for subject: RequestSubject, at now: Now) -> RequestGrant {
+    package func grant(for subject: RequestConnectionInfo, at now: Now) -> RequestGrant {
         authorizer.grant(
             for: subject.peer, isMarkedOutside: subject.isMarkedOutside, port: subject.port, at: now)
     }
@@ -45,9 +46,9 @@ extension SidecarCore {
         let name: String = MeshNames.dnsName(flow.workload, namespace: configuration.workload.namespace)
         let record = FlowRecord(
             time: now.wall, event: .denied, flow: nil, direction: .outbound, port: flow.port,
-            source: FlowRecord.End(
+            source: FlowRecord.Party(
                 identity: own.subjectText, version: own.workloadVersion, endpoint: flow.source),
-            destination: FlowRecord.End(identity: "\(callee)", version: "", endpoint: flow.destination),
+            destination: FlowRecord.Party(identity: "\(callee)", version: "", endpoint: flow.destination),
             isAllowed: false, rule: RequestRefusal.failure(reason).rule,
             head: policyHead ?? credential.policyHead,
             decisionEpoch: decisionEpoch.number, bytesSent: 0, bytesReceived: 0, durationMilliseconds: 0,
@@ -72,9 +73,9 @@ extension SidecarCore {
         let record = FlowRecord(
             time: now.wall, event: refused.isEnforced ? .denied : .minute, flow: nil, direction: .inbound,
             port: refused.port,
-            source: FlowRecord.End(
+            source: FlowRecord.Party(
                 identity: id == nil ? "" : "\(peer)", version: version ?? "", endpoint: refused.source),
-            destination: FlowRecord.End(
+            destination: FlowRecord.Party(
                 identity: own.subjectText, version: own.workloadVersion,
                 endpoint: ownAddress.map { Endpoint($0, refused.port.port) }),
             isAllowed: !refused.isEnforced,

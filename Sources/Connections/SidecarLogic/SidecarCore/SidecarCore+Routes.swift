@@ -16,7 +16,7 @@ extension SidecarCore {
         var statistics: [InstancePort: InstanceStatistics] = [:]
         /// The sequence that distributes flows over the shares of a traffic split. Created for the first flow that is subject to
         /// a split.
-        var spread: FlowSpread?
+        var spread: TrafficSplitSequence?
         var subsets: [Subset: SubsetRoute] = [:]
     }
 
@@ -58,14 +58,14 @@ extension SidecarCore {
     // MARK: Selection
 
     /// Chooses among the instances that can accept the flow immediately.
-    mutating func choose(for id: FlowHandle) -> LinkID? {
+    mutating func chooseInstance(for id: FlowHandle) -> LinkID? {
         guard let flow = flows[id] else { return nil }
         if let preferred = preferredInstance(of: flow) { return preferred }
         let all = candidates(for: flow)
         guard all.count > 1 else { return all.first?.link }
         var split: (shares: VersionShares, point: UInt64)?
         if flow.route.subset?.isVersion != true, let shares = splits[flow.workload] {
-            let point = flow.route.point ?? nextPoint(of: flow.workload)
+            let point = flow.route.point ?? nextSplitPoint(of: flow.workload)
             flows[id]?.route.point = point
             split = (shares, point)
         }
@@ -74,7 +74,7 @@ extension SidecarCore {
 
     private func candidates(for flow: Flow) -> [InstanceChoice.Candidate] {
         (callees[flow.workload]?.sessions ?? []).compactMap { id in
-            guard !flow.refusals.contains(id), has(flow.route.subset, id),
+            guard !flow.refusals.contains(id), subsetContains(flow.route.subset, id),
                 availability(flow.port, on: id) == .open
             else { return nil }
             return candidate(id, flow.workload, flow.port)
@@ -88,7 +88,7 @@ extension SidecarCore {
         let place = InstancePort(instance: instance, port: port)
         return InstanceChoice.Candidate(
             link: id, locality: locality(of: id), version: link.route.version,
-            experience: reviewed(callees[name]?.routes.statistics[place] ?? InstanceStatistics()),
+            experience: countingTrialSuccess(callees[name]?.routes.statistics[place] ?? InstanceStatistics()),
             others: link.route.reportedLoad.map { reportedLoad in
                 Double(reportedLoad.others)
                     / (1 + (now.monotonic - reportedLoad.at).seconds / InstanceStatistics.memory.seconds)
@@ -97,24 +97,24 @@ extension SidecarCore {
 
     /// Returns the statistics with an excluded instance's trial flow counted as a success if the flow has received a response,
     /// even though it is still open.
-    private func reviewed(_ experience: InstanceStatistics) -> InstanceStatistics {
+    private func countingTrialSuccess(_ experience: InstanceStatistics) -> InstanceStatistics {
         guard let trial = experience.pause?.trial, flows[trial]?.permit?.bytesReceived ?? 0 > 0 else {
             return experience
         }
         var experience = experience
-        experience.succeeded()
+        experience.recordSuccess()
         return experience
     }
 
-    mutating func nextPoint(of name: WorkloadName) -> UInt64 {
-        var spread = callees[name]?.routes.spread ?? newSpread(of: name)
+    mutating func nextSplitPoint(of name: WorkloadName) -> UInt64 {
+        var spread = callees[name]?.routes.spread ?? makeSplitSequence(of: name)
         defer { callees[name]?.routes.spread = spread }
         return spread.next()
     }
 
     /// Creates the traffic split sequence from the number that a callee instance assigned to this caller, or from a random start.
     /// The instance with the lowest ID is used, so that all callers use the same numbering.
-    private mutating func newSpread(of name: WorkloadName) -> FlowSpread {
+    private mutating func makeSplitSequence(of name: WorkloadName) -> TrafficSplitSequence {
         let numbers = (callees[name]?.sessions ?? []).compactMap { id -> (InstanceID, UInt32)? in
             guard let link = links[id], let reportedLoad = link.route.reportedLoad,
                 let instance = link.session?.certificate.instance
@@ -122,7 +122,8 @@ extension SidecarCore {
             return (instance, reportedLoad.load.caller)
         }
         let first = numbers.min { $0.0.bytes.lexicographicallyPrecedes($1.0.bytes) }
-        return first.map { FlowSpread(caller: UInt64($0.1)) } ?? FlowSpread(at: chances.next())
+        return first.map { TrafficSplitSequence(caller: UInt64($0.1)) }
+            ?? TrafficSplitSequence(at: chances.next())
     }
 
     func locality(of id: LinkID) -> Locality {

@@ -9,7 +9,7 @@ extension SidecarCore {
         of target: InstancePort, _ callee: WorkloadName,
         _ update: (inout InstanceStatistics, MonotonicTime) -> Void
     ) {
-        callees.change(callee) { [now] in
+        callees.modifyValue(callee) { [now] in
             update(&$0.routes.statistics[target, default: InstanceStatistics()], now.monotonic)
         }
     }
@@ -21,13 +21,13 @@ extension SidecarCore {
         else { return }
         let target = InstancePort(instance: instance, port: flow.port)
         if callees[flow.workload]?.routes.statistics[target] == nil { pruneStatistics(flow.workload) }
-        flows.change(id) {
+        flows.modifyValue(id) {
             ($0.route.target, $0.route.acceptedAt) = (target, nil)
             ($0.route.isMeasured, $0.route.isReset) = (false, false)
         }
         // An HTTP upstream flow isn't counted itself, because its requests are counted instead.
         updateStatistics(of: target, flow.workload) {
-            $0.begin(id, isCounted: flow.route.connection == nil, at: $1)
+            $0.recordFlowStart(id, isCounted: flow.route.connection == nil, at: $1)
         }
     }
 
@@ -42,9 +42,9 @@ extension SidecarCore {
 
     /// Updates the instance's statistics when a flow closes or moves to another instance.
     mutating func trackFlowEnd(_ id: FlowHandle, _ reason: CloseReason) {
-        measure(id)
+        recordLatency(id)
         guard let flow = flows[id], let target = flow.route.target else { return }
-        if let failure = failure(of: flow, reason) {
+        if let failure = instanceFailure(of: flow, reason) {
             var isOut = false
             updateStatistics(of: target, flow.workload) { isOut = $0.failed(id, failure, at: $1) }
             if isOut {
@@ -53,12 +53,12 @@ extension SidecarCore {
                     "instance \(target.instance) of \(flow.workload) is temporarily excluded: it \(failure)")
             }
         }
-        updateStatistics(of: target, flow.workload) { experience, _ in experience.end(id) }
-        flows.change(id) { $0.route.target = nil }
+        updateStatistics(of: target, flow.workload) { experience, _ in experience.recordFlowEnd(id) }
+        flows.modifyValue(id) { $0.route.target = nil }
     }
 
     /// Returns why the closed flow counts as a failure of its instance, or nil if it doesn't.
-    private func failure(of flow: Flow, _ reason: CloseReason) -> String? {
+    private func instanceFailure(of flow: Flow, _ reason: CloseReason) -> String? {
         guard let permit = flow.permit, permit.bytesReceived == 0 else { return nil }
         guard let acceptedAt = flow.route.acceptedAt else {
             switch reason {
@@ -75,23 +75,24 @@ extension SidecarCore {
             return "resets connections"
         }
         // A missing response is not a failure if no instance ever responds on this port.
-        guard reason != .policy, permit.bytesSent > 0, age >= Limits.answerTimeout, isAnswered(flow) else {
+        guard reason != .policy, permit.bytesSent > 0, age >= Limits.answerTimeout, hasPortEverResponded(flow)
+        else {
             return nil
         }
         return "leaves requests unanswered"
     }
 
-    private func isAnswered(_ flow: Flow) -> Bool {
+    private func hasPortEverResponded(_ flow: Flow) -> Bool {
         callees[flow.workload]?.routes.statistics.contains {
-            $0.key.port == flow.port && $0.value.measured != nil
+            $0.key.port == flow.port && $0.value.averageLatency != nil
         } == true
     }
 
     /// Records the flow's latency once the first response has arrived.
-    mutating func measure(_ id: FlowHandle) {
+    mutating func recordLatency(_ id: FlowHandle) {
         guard let flow = flows[id], let permit = flow.permit, permit.bytesReceived > 0, !flow.route.isMeasured
         else { return }
-        flows.change(id) { $0.route.isMeasured = true }
+        flows.modifyValue(id) { $0.route.isMeasured = true }
         guard let acceptedAt = flow.route.acceptedAt, let target = flow.route.target else { return }
         let measured = permit.firstReceived.map { received in
             let asked =
@@ -101,8 +102,8 @@ extension SidecarCore {
         let answer = measured ?? permit.meter?.answerLatency
         let duration = (acceptedAt - flow.since) + (answer ?? .seconds(0))
         updateStatistics(of: target, flow.workload) {
-            $0.succeeded()
-            $0.answered(after: duration, at: $1)
+            $0.recordSuccess()
+            $0.recordLatency(after: duration, at: $1)
         }
     }
 
@@ -122,7 +123,7 @@ extension SidecarCore {
     /// Reports this instance's load to a caller if it differs significantly from the last report.
     mutating func reportLoad(on id: LinkID) {
         guard let link = links[id], link.sentVerdicts != nil,
-            load(reportedOn: link).differs(from: link.sentVerdicts?.load)
+            load(reportedOn: link).differsSignificantly(from: link.sentVerdicts?.load)
         else { return }
         sendVerdicts(on: id)
     }

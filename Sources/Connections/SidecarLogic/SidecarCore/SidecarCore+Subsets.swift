@@ -42,7 +42,7 @@ extension SidecarCore {
             ?? addresses?.version(at: address).map { .version($0) }
     }
 
-    func has(_ subset: Subset?, _ id: LinkID) -> Bool {
+    func subsetContains(_ subset: Subset?, _ id: LinkID) -> Bool {
         switch subset {
         case nil: true
         case .version(let version)?: links[id]?.route.version.map(version.covers) ?? false
@@ -51,7 +51,7 @@ extension SidecarCore {
         }
     }
 
-    private func has(_ subset: Subset, _ provider: Provider) -> Bool {
+    private func subsetContains(_ subset: Subset, _ provider: AnnouncedInstance) -> Bool {
         switch subset {
         case .version(let version):
             version.covers(VersionPrefix(stated: provider.certificate.workloadVersion))
@@ -65,7 +65,7 @@ extension SidecarCore {
     func sessions(of name: WorkloadName, in subset: Subset?) -> [LinkID] {
         let all: [LinkID] = callees[name]?.sessions ?? []
         guard let subset else { return all }
-        let members: [LinkID] = all.filter { has(subset, $0) }
+        let members: [LinkID] = all.filter { subsetContains(subset, $0) }
         guard subset.isInstance, members.count > 1 else { return members }
         func id(_ link: LinkID) -> [UInt8] { links[link]?.session?.certificate.instance?.bytes ?? [] }
         return members.sorted { id($0).lexicographicallyPrecedes(id($1)) }
@@ -74,27 +74,29 @@ extension SidecarCore {
     /// Whether any instance in the subset is announced or connected.
     func hasInstance(_ subset: Subset, of name: WorkloadName) -> Bool {
         guard let callee = callees[name] else { return false }
-        return callee.sessions.contains { has(subset, $0) }
-            || callee.providers.values.contains { has(subset, $0) }
+        return callee.sessions.contains { subsetContains(subset, $0) }
+            || callee.providers.values.contains { subsetContains(subset, $0) }
     }
 
     /// Returns the instances to dial beyond the session limit, so that each subset in use has a session.
-    func requiredForSubsets(
+    func instancesNeededForSubsets(
         _ others: ArraySlice<InstanceID>, of name: WorkloadName, besides dialled: [InstanceID]
     )
         -> [InstanceID]
     {
         guard !others.isEmpty, let callee = callees[name] else { return [] }
         let wanted: [Subset] =
-            sharedVersions(of: name).map { .version($0) }
+            versionsWithTrafficShare(of: name).map { .version($0) }
             + callee.routes.subsets.filter { $0.value.isWanted || !$0.value.awaited.isEmpty }.keys.sorted()
         var coming: [InstanceID] = dialled + callee.providers.filter { $0.value.link != nil }.keys
         let known: Int = coming.count
         for subset in wanted {
-            func isMember(_ id: InstanceID) -> Bool { callee.providers[id].map { has(subset, $0) } ?? false }
+            func isMember(_ id: InstanceID) -> Bool {
+                callee.providers[id].map { subsetContains(subset, $0) } ?? false
+            }
             guard
                 !callee.sessions.contains(where: {
-                    has(subset, $0) && (subset.isVersion || !allowsNoPorts($0))
+                    subsetContains(subset, $0) && (subset.isVersion || !allowsNoPorts($0))
                 }),
                 !coming.contains(where: isMember), let first = others.first(where: isMember)
             else { continue }
@@ -104,7 +106,7 @@ extension SidecarCore {
     }
 
     /// Marks a subset as in use, and connects to it.
-    mutating func want(_ subset: Subset, of name: WorkloadName) {
+    mutating func startUsingSubset(_ subset: Subset, of name: WorkloadName) {
         guard callees[name]?.routes.subsets[subset]?.isWanted == false else { return }
         callees[name]?.routes.subsets[subset]?.isWanted = true
         refreshListeners(of: name)

@@ -11,8 +11,8 @@ extension SidecarCore {
     // MARK: Traffic splits
 
     /// Applies the traffic splits of the current policy.
-    mutating func adoptSplits() {
-        let stated = exchange?.store.leading?.document.splits ?? []
+    mutating func applyTrafficSplits() {
+        let stated = exchange?.store.highestValidPolicy?.document.splits ?? []
         let before = splits
         splits = Dictionary(stated.map { ($0.workload, VersionShares($0)) }) { first, _ in first }
         for name in Set(before.keys).union(splits.keys) where before[name]?.since != splits[name]?.since {
@@ -21,7 +21,7 @@ extension SidecarCore {
     }
 
     /// Returns the callee's versions that have a nonzero weight in the policy's traffic split.
-    func sharedVersions(of name: WorkloadName) -> [VersionPrefix] {
+    func versionsWithTrafficShare(of name: WorkloadName) -> [VersionPrefix] {
         splits[name].map { shares in zip(shares.versions, shares.weights).filter { $0.1 > 0 }.map(\.0) } ?? []
     }
 
@@ -37,7 +37,7 @@ extension SidecarCore {
         else { return nil }
         if isNew { persistAddresses() }
         callees[name]?.routes.subsets[.version(version)] = SubsetRoute(address: address, isWanted: false)
-        want(.version(version), of: name)
+        startUsingSubset(.version(version), of: name)
         return address
     }
 }

@@ -46,10 +46,10 @@ package struct SidecarCore {
     /// The virtual address table saved by the previous sidecar process. It is adopted once the trust domain is known.
     let restoredAddresses: VirtualAddresses?
     var endpoints = OwnEndpoints()
-    var detours = Detours()
+    var detours = FallbackRelays()
     /// The static key used before the last renewal. It is retained because a callback request may have been encrypted to it.
     var previousStaticKey: X25519KeyPair?
-    var handledCallbacks = PassedCalls()
+    var handledCallbacks = RecentCallbackIDs()
     var callbackRateLimit = TokenBucket(
         burst: Limits.callRequestsBurst, perSecond: Limits.callRequestsPerSecond)
     /// The number of refused callback requests.
@@ -71,7 +71,7 @@ package struct SidecarCore {
     var replicaTopic: TopicID?
     var channels = Channels()
     var balancing = Balancing()
-    var queries: [QueryID: HeldQuery] = [:]
+    var queries: [QueryID: PendingNameQuery] = [:]
     /// Whether the shell has reported that the datapath supports IPv6.
     var hasIPv6 = false
     var wantsIPv6 = false
@@ -103,13 +103,13 @@ package struct SidecarCore {
     /// Whether the program has exited and its remaining bytes are being delivered.
     var isDraining = false
     /// The authorization data of the flows that the current input has cut, for those whose sockets may still deliver received bytes.
-    var cutSubjects: [FlowHandle: FlowSubject] = [:]
+    var cutSubjects: [FlowHandle: FlowAuthorizationContext] = [:]
     /// The state of the policy exchange with peers and the node. Nil until the first certificate arrives.
     var exchange: PolicyExchange<PolicyPeer>?
     /// Whether the policy deadline was extended once, because the policy was still loading.
     var isPolicyDeadlineExtended = false
     /// The parsed policy, set only while `policyRead` is being handled.
-    var readPolicy: ReadPolicy?
+    var readPolicy: ParsedPolicy?
     /// A policy that arrived before the first certificate.
     var earlyPolicy: [UInt8]?
     /// Whether the shell can't write flow records as fast as they are produced.
@@ -129,7 +129,7 @@ package struct SidecarCore {
     var openGatewayPorts: Set<ServicePort> = []
     /// The rules that the port proxy enforces.
     package internal(set) var portProxyRules = PortProxyRules()
-    /// The values from which `portProxyRules` were last computed: the decision epoch, `isUnrecordable`, and the latest beacon's expiry.
+    /// The values from which `portProxyRules` were last computed: the decision epoch, `isBlockedByRecordQueue`, and the latest beacon's expiry.
     private var portProxyInputs: (DecisionEpoch, Bool, MonotonicTime?)?
 
     /// The time of the input that is being handled.
@@ -211,7 +211,7 @@ package struct SidecarCore {
 
     /// Returns the local address and port to which an inbound flow is delivered. Like all per-flow queries, the method is
     /// mutating because a non-mutating call would copy the whole core.
-    package mutating func place(of port: ServicePort) -> (address: IPAddress?, port: UInt16) {
+    package mutating func localDestination(of port: ServicePort) -> (address: IPAddress?, port: UInt16) {
         (ownAddress, authorizer.configuration.programPort(of: port).port)
     }
 
@@ -227,10 +227,10 @@ package struct SidecarCore {
         defer { swap(&self.effects, &effects) }
         if !cutSubjects.isEmpty { cutSubjects.removeAll(keepingCapacity: cutSubjects.capacity <= 64) }
         // Detect a clock step that the shell hasn't reported.
-        if abs(now.clockOffset &- offset) > SidecarCore.stepMilliseconds { clockStepped() }
+        if abs(now.clockOffset &- offset) > SidecarCore.stepMilliseconds { handleClockStep() }
         handle(input)
         fireTimers()
-        let basis = (decisionEpoch, isUnrecordable, authorizer.policy?.freshUntil)
+        let basis = (decisionEpoch, isBlockedByRecordQueue, authorizer.policy?.freshUntil)
         if portProxyInputs.map({ $0 != basis }) ?? true {
             portProxyInputs = basis
             updatePortProxy()
@@ -241,29 +241,29 @@ package struct SidecarCore {
     private mutating func handle(_ input: Input) {
         switch input {
         case .credential(let credential): adopt(credential)
-        case .renewalFailed(let problem): renewalFailed(problem)
+        case .renewalFailed(let problem): handleRenewalFailure(problem)
         case .policy(let bytes): handleStoredPolicy(bytes)
-        case .policyRead(let result, let head): policyRead(result, as: head)
+        case .policyRead(let result, let head): handleParsedPolicy(result, as: head)
         case .beacon(let bytes): handleBeacon(bytes)
-        case .nodePolicy(let message): policyMessage(message, from: .node)
+        case .nodePolicy(let message): handlePolicyMessage(message, from: .node)
         case .listening(let endpoints, let relays, let callable, let zone):
             announce(at: OwnEndpoints(all: endpoints, relays: relays, callable: callable, zone: zone))
-        case .detours(let places, let isOpen): detours = Detours(endpoints: places, isOpen: isOpen)
-        case .configuration(let configuration): adopt(configuration)
+        case .detours(let places, let isOpen): detours = FallbackRelays(endpoints: places, isOpen: isOpen)
+        case .configuration(let configuration): applyConfiguration(configuration)
         case .hasIPv6:
             (wantsIPv6, portProxyInputs) = (true, nil)
-            openIPv6()
+            enableIPv6()
         case .nodeConnected: nodeConnected()
         case .announcement(let bytes, let certificates): handleAnnouncement(bytes, certificates)
         case .tombstone(let bytes): handleTombstone(bytes)
-        case .callRequested(let sealed, let issuer, let places): callRequested(sealed, issuer, places)
+        case .callRequested(let sealed, let issuer, let places): handleCallbackRequest(sealed, issuer, places)
         case .nameQuery(let query, let question): handleNameQuery(query, question)
-        case .wanted(let name): want(name)
+        case .wanted(let name): startUsingCallee(name)
         case .seesRefusedDials: seesRefusedDials = true
         case .dialHeld(let id, let dial): handleHeldDial(id, dial)
-        case .portsSeen(let link): portsSeen(by: link)
+        case .portsSeen(let link): answerPortQuery(by: link)
         case .dialRefused(let dial): recordRefusal(dial)
-        case .pinged(let address): pinged(address)
+        case .pinged(let address): handlePing(address)
         case .workloadDialled(let flow, let source, let destination, let flowProtocol):
             handleOutboundOpen(flow, source, destination, flowProtocol)
         case .linkEstablished(let link, let peer, let path): handleLinkEstablished(link, peer, path)
@@ -273,32 +273,32 @@ package struct SidecarCore {
         case .inboundOpen(let flow, let link, let stream, let open):
             handleInboundOpen(flow, link, stream, open)
         case .streamOpened(let flow, let stream): streamOpened(flow, stream)
-        case .offerFailed(let flow, let link, let reason): offerFailed(flow, link, reason)
-        case .delivered(let flow): delivered(flow)
+        case .offerFailed(let flow, let link, let reason): handleOfferFailure(flow, link, reason)
+        case .delivered(let flow): handleFlowDelivered(flow)
         case .deliveryFailed(let flow, let reason): deliveryFailed(flow, reason)
         case .flowEnded(let flow, let reason): handleFlowEnded(flow, reason)
-        case .lookedUp(let host, let result): lookedUp(host, result)
+        case .lookedUp(let host, let result): handleLookupResult(host, result)
         case .egressAttempted(let source, let destination, let flowProtocol, let isAllowed):
-            egressAttempted(source, destination, flowProtocol, isAllowed)
+            recordEgressAttempt(source, destination, flowProtocol, isAllowed)
         case .egressLimited(let source, let destination, let flowProtocol):
-            egressLimited(source, destination, flowProtocol)
+            recordEgressLimitReached(source, destination, flowProtocol)
         case .egressEnded(let source, let destination, let flowProtocol, let sent, let received, let why):
-            egressEnded(source, destination, flowProtocol, sent: sent, received: received, why)
-        case .probed(let port, let isUp): probed(port, isUp)
-        case .stateBegan: stateBegan()
-        case .stateEnded: stateEnded()
+            recordEgressClose(source, destination, flowProtocol, sent: sent, received: received, why)
+        case .probed(let port, let isUp): handleProbeResult(port, isUp)
+        case .stateBegan: handleStateStoreStart()
+        case .stateEnded: handleStateStoreStop()
         case .replicate(let message, let replica): replicate(message, to: replica)
         case .cameToPortProxy(let reports): handlePortProxyReports(reports)
         case .requestRefused(let refused, let flow): recordRefusal(refused, on: flow)
         case .requestRevoked(let flow): cut(flow, .policy, notifyPeer: true)
         case .clientCame(let flow, let client, let line): handleOutsideClient(flow, client, by: line)
         case .balancing(let input): handleBalancing(input)
-        case .leaving: beginLeaving()
+        case .leaving: announceReplacement()
         case .programExited: startDraining()
         case .cutCalls(let name, let port): cutCalls(to: name, port)
         case .listens(let listeners): updateListeningPorts(on: listeners)
         case .recordsPressed(let isPressed): setRecordQueueFull(isPressed)
-        case .clockStepped: clockStepped()
+        case .clockStepped: handleClockStep()
         case .readiness(let isReady): setReadiness(isReady)
         case .deadline: break
         case .stop: stop()
@@ -308,35 +308,35 @@ package struct SidecarCore {
     private mutating func fireTimers() {
         while let timer = timers.popDue(at: now.monotonic) {
             switch timer {
-            case .query(let query): queryTimedOut(query)
+            case .query(let query): handleNameQueryTimeout(query)
             case .wait(let flow): cut(flow, .unreachable, notifyPeer: true)
-            case .minute(let flow): minutePassed(flow)
+            case .minute(let flow): writeInterimFlowRecord(flow)
             case .redial(let callee, _): connect(callee)
-            case .discoveryGrace(let callee): discoveryGraceDue(callee)
-            case .answer(let flow): answerOverdue(flow)
+            case .discoveryGrace(let callee): handleDiscoveryTimeout(callee)
+            case .answer(let flow): handleAcceptTimeout(flow)
             case .redialReplica(let instance): connectReplica(instance)
-            case .subscriberRetry(let instance): subscriberRetryDue(instance)
-            case .call(let name, let instance): callbackRequestDue(name, instance)
-            case .callbackTimeout(let link): callbackTimedOut(link)
-            case .directPathRetry(let link): directPathRetryDue(link)
+            case .subscriberRetry(let instance): handleSubscriberRetryTimer(instance)
+            case .call(let name, let instance): handleCallbackRequestTimer(name, instance)
+            case .callbackTimeout(let link): handleCallbackTimeout(link)
+            case .directPathRetry(let link): retryDirectPath(link)
             case .headDue(let link): sendPolicyHeads(on: link)
-            case .lease(let link): leaseExpired(link)
-            case .peerExpiry(let link): peerExpiryDue(link)
-            case .ownExpiry: ownExpiryDue()
-            case .retirement(let link): retirementDue(link)
-            case .probe(let port): probeDue(port)
-            case .renewal: renewalDue()
-            case .renewalAlarm: renewalAlarmDue()
+            case .lease(let link): handleLeaseExpiry(link)
+            case .peerExpiry(let link): checkPeerCertificateExpiry(link)
+            case .ownExpiry: checkOwnCertificateExpiry()
+            case .retirement(let link): closeRetiredSessionIfIdle(link)
+            case .probe(let port): handleProbeTimer(port)
+            case .renewal: requestRenewal()
+            case .renewalAlarm: warnIfRenewalIsOverdue()
             case .announcement: register()
-            case .policyAnswer: policyAnswerDue()
-            case .policyChange: policyChangeDue()
-            case .policyFloor: policyFloorDue()
-            case .egressName(let host): lookUpAgain(host)
+            case .policyAnswer: handlePolicyFetchTimeout()
+            case .policyChange: handlePolicyChangeTimer()
+            case .policyFloor: enforceMinimumPolicy()
+            case .egressName(let host): refreshEgressName(host)
             case .ports: requestPortScan()
             case .question(let callee): finishPortQuery(callee)
-            case .livenessProbe(let link): livenessProbeDue(link)
-            case .replicaProbe(let link): replicaProbeDue(link)
-            case .successor(let callee, let subset): successorDue(callee, subset)
+            case .livenessProbe(let link): handleLivenessTimer(link)
+            case .replicaProbe(let link): handleReplicaProbeTimer(link)
+            case .successor(let callee, let subset): handleReplacementTimeout(callee, subset)
             case .instanceDial(let dial): releaseInstanceDial(dial)
             }
         }
@@ -350,13 +350,13 @@ package struct SidecarCore {
 extension SidecarCore {
     /// A workload listed in `calls`.
     struct Callee {
-        var interest: CallInterest
+        var interest: CalledPorts
         var address: UInt32
         /// Whether the sidecar should stay connected to this callee. Set permanently on first use, or at startup if `calls` lists
         /// no port.
         var isWanted = false
         var topic: TopicID?
-        var providers: [InstanceID: Provider] = [:]
+        var providers: [InstanceID: AnnouncedInstance] = [:]
         /// The sessions available to flows, one per instance. The first session is preferred if several are equally good.
         var sessions: [LinkID] = []
         /// Whether initial discovery is over: the instances have sent their verdicts or timed out.
@@ -375,7 +375,7 @@ extension SidecarCore {
     }
 
     /// A DNS query whose answer is delayed until the callee has reported which ports it allows.
-    struct HeldQuery {
+    struct PendingNameQuery {
         enum Subject {
             /// The workload, with the name as the program queried it.
             case workload(String)
@@ -391,7 +391,7 @@ extension SidecarCore {
     }
 
     /// An instance of another workload or replica, as known from its announcement.
-    struct Provider {
+    struct AnnouncedInstance {
         var announcement: Announcement
         var certificate: Certificate
         var issuer: Certificate
@@ -408,7 +408,7 @@ extension SidecarCore {
 
     struct Link {
         /// A caller's query for the program's listening ports.
-        struct Question {
+        struct PortQuery {
             var number: UInt64
             /// Whether the ports have been scanned since the query arrived.
             var isSeen = false
@@ -440,9 +440,9 @@ extension SidecarCore {
         /// The sequence number of the peer's trust bundle. Nil until reported; release 0.1.0 never does.
         var peerBundle: UInt64?
         /// The local ports listed in the peer's `calls`, or nil until it sends them.
-        var interest: CallInterest?
+        var interest: CalledPorts?
         /// The peer's pending port query.
-        var question: Question?
+        var question: PortQuery?
         /// Whether the peer has ever replied to a port query with the query's number.
         var supportsPortQueries = false
         var sentVerdicts: Verdicts?

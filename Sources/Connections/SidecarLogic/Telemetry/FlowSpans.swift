@@ -33,7 +33,7 @@ package enum FlowSpans {
     }
 
     /// Returns the body of `POST /v1/traces` (opentelemetry-proto, `trace_service.proto` and `trace.proto`).
-    package static func request(_ records: [FlowRecord], from source: SpanSource) -> [UInt8] {
+    package static func encodeExportRequest(_ records: [FlowRecord], from source: SpanSource) -> [UInt8] {
         var request = ProtobufWriter()
         request.field(1) { resourceSpans in
             resourceSpans.field(1) { resource in

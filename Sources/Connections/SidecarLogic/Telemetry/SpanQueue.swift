@@ -54,7 +54,7 @@ package struct SpanQueue: Sendable {
     /// Returns the spans for the next request, or an empty array if no request may be sent now.
     ///
     /// - Parameter isLast: whether to send immediately instead of waiting for the deadline.
-    package mutating func take(at now: MonotonicTime, isLast: Bool = false) -> [FlowRecord] {
+    package mutating func takeNextBatch(at now: MonotonicTime, isLast: Bool = false) -> [FlowRecord] {
         guard sending.isEmpty, let deadline, isLast || deadline <= now else { return [] }
         sending = Array(waiting.prefix(Limits.spanBatchMaximum))
         waiting.removeFirst(sending.count)
@@ -69,7 +69,7 @@ package struct SpanQueue: Sendable {
     ///   - rejected: the number of spans that the collector rejected from an otherwise accepted request.
     ///   - wait: the retry delay that a busy collector has requested.
     ///   - jitter: a random number that spreads out the retries of a host's sidecars.
-    package mutating func replied(
+    package mutating func handleReply(
         _ reply: Reply, at now: MonotonicTime, rejected: UInt64 = 0, wait: MonotonicTime.Duration? = nil,
         jitter: UInt8 = 0
     ) {

@@ -26,7 +26,7 @@ package struct BareAcknowledgement: Equatable, Sendable {
 
     /// Returns whether `later` acknowledges more bytes of the same connection. A duplicate ACK doesn't, because it signals a lost
     /// segment or a window update.
-    package func isOvertaken(by later: BareAcknowledgement) -> Bool {
+    package func isSuperseded(by later: BareAcknowledgement) -> Bool {
         addresses == later.addresses && ports == later.ports
             && Int32(bitPattern: later.number &- number) > 0
     }

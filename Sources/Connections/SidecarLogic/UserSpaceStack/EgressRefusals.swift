@@ -45,7 +45,7 @@ struct EgressRefusals: Sendable {
 
     /// Returns a report for each kind of refusal whose repeats have been counted for a second. Kinds without repeats are removed
     /// from the table.
-    mutating func due(at now: MonotonicTime) -> [EgressReport] {
+    mutating func takeDueReports(at now: MonotonicTime) -> [EgressReport] {
         var reports: [EgressReport] = []
         for (kind, entry) in entries where now - entry.since >= Limits.stackRefusalTime {
             if entry.attempts == 0 {

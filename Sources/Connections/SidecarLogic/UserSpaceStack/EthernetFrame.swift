@@ -7,7 +7,7 @@ package enum EthernetFrame: Equatable, Sendable {
     case arp(ARPPacket)
     case ipv4(IPv4Packet)
 
-    package enum Flaw: Error, Equatable, Sendable {
+    package enum ParseError: Error, Equatable, Sendable {
         /// The frame is too short, has a length field that exceeds it, or has a wrong checksum.
         case malformed
         /// The packet has IPv4 options, which are rejected because they include source routing.
@@ -22,7 +22,7 @@ package enum EthernetFrame: Equatable, Sendable {
     package static let ipv4Type: UInt16 = 0x0800
     package static let arpType: UInt16 = 0x0806
 
-    package init(_ frame: RawSpan) throws(Flaw) {
+    package init(_ frame: RawSpan) throws(ParseError) {
         guard frame.byteCount >= EthernetFrame.headerCount else { throw .malformed }
         switch frame.uint16(12) {
         case EthernetFrame.ipv4Type: self = .ipv4(try IPv4Packet(frame))
@@ -43,7 +43,7 @@ package struct ARPPacket: Equatable, Sendable {
 
     static let byteCount = 28
 
-    init(_ frame: RawSpan) throws(EthernetFrame.Flaw) {
+    init(_ frame: RawSpan) throws(EthernetFrame.ParseError) {
         let start = EthernetFrame.headerCount
         guard frame.byteCount >= start + ARPPacket.byteCount, frame.uint16(start) == 1,
             frame.uint16(start + 2) == EthernetFrame.ipv4Type, frame.uint8(start + 4) == 6,
@@ -73,7 +73,7 @@ package struct IPv4Packet: Equatable, Sendable {
     /// The offset of the IPv4 header in a frame.
     static let start = EthernetFrame.headerCount
 
-    init(_ frame: RawSpan) throws(EthernetFrame.Flaw) {
+    init(_ frame: RawSpan) throws(EthernetFrame.ParseError) {
         let start = IPv4Packet.start
         guard frame.byteCount >= start + IPv4Packet.headerCount else { throw .malformed }
         let first = frame.uint8(start)

@@ -79,19 +79,19 @@ struct FragmentAssembler: Sendable {
         guard fragment.offset == bytes.count, bytes.count + fragment.payload.count <= most else { return nil }
         bytes += frame.copy(fragment.payload)
         guard !fragment.isLast else { return bytes }
-        keep(Partial(key: key, bytes: bytes))
+        storePartial(Partial(key: key, bytes: bytes))
         return nil
     }
 
-    private mutating func keep(_ partial: Partial) {
+    private mutating func storePartial(_ partial: Partial) {
         if partials.count >= Limits.stackPartialsMaximum { partials.removeFirst() }
         partials.append(partial)
     }
 
     /// Undoes the `add` that completed the datagram `whole`, as if its last fragment hadn't arrived.
-    mutating func putBack(_ whole: [UInt8], without fragment: IPv4Fragment) {
+    mutating func undoReassembly(_ whole: [UInt8], without fragment: IPv4Fragment) {
         let key = Key(destination: fragment.destination, identification: fragment.identification)
-        keep(Partial(key: key, bytes: Array(whole.dropLast(fragment.payload.count))))
+        storePartial(Partial(key: key, bytes: Array(whole.dropLast(fragment.payload.count))))
     }
 }
 

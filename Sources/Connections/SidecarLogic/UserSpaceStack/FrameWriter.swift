@@ -31,7 +31,7 @@ package struct FrameWriter: Sendable {
     // MARK: ARP
 
     /// Returns an ARP reply that maps `request.target` to the default gateway's MAC address.
-    package func answer(to request: ARPPacket) -> [UInt8] {
+    package func arpReply(to request: ARPPacket) -> [UInt8] {
         arp(
             operation: 2, from: gateway, request.target,
             to: request.senderHardware, request.sender, ethernetTo: workload)
@@ -39,7 +39,7 @@ package struct FrameWriter: Sendable {
 
     /// Returns the gratuitous ARP frame that the workload would broadcast for `address`. libslirp learns the workload's MAC
     /// address from it.
-    package func announcement(of address: IPv4Address) -> [UInt8] {
+    package func gratuitousARP(of address: IPv4Address) -> [UInt8] {
         arp(
             operation: 1, from: workload, address, to: HardwareAddress(number: 0), address,
             ethernetTo: .broadcast)
@@ -76,13 +76,13 @@ package struct FrameWriter: Sendable {
                 toWorkload: true)
         }
         return tcp(
-            tuple, sequence: 0, acknowledgement: segment.sequence &+ segment.sequenceCount,
+            tuple, sequence: 0, acknowledgement: segment.sequence &+ segment.sequenceLength,
             flags: [.rst, .ack], toWorkload: true)
     }
 
     /// Returns a RST for the workload's side of `flow`, whose source is the workload. The ACK flag is set too, because a
     /// connection that is still opening accepts no other RST.
-    package func resetWorkload(
+    package func resetFrameForWorkload(
         _ flow: FourTuple, sequence: UInt32, acknowledgement: UInt32
     ) -> [UInt8] {
         tcp(
@@ -92,17 +92,17 @@ package struct FrameWriter: Sendable {
 
     /// Returns a SYN for the established connection `flow`, whose source is the workload. The SYN provokes a challenge ACK (RFC
     /// 5961 §4.2).
-    package func challenge(_ flow: FourTuple) -> [UInt8] {
+    package func challengeSYNFrame(_ flow: FourTuple) -> [UInt8] {
         tcp(flow.reversed, sequence: 0, acknowledgement: 0, flags: .syn, toWorkload: true)
     }
 
     /// Returns a RST for libslirp's side of `flow`, whose source is the workload, as if the workload had sent it.
-    package func resetStack(_ flow: FourTuple, sequence: UInt32) -> [UInt8] {
+    package func resetFrameForSlirp(_ flow: FourTuple, sequence: UInt32) -> [UInt8] {
         tcp(flow, sequence: sequence, acknowledgement: 0, flags: .rst, toWorkload: false)
     }
 
     /// Returns a FIN segment without data, from the tuple's source to its destination.
-    func finish(
+    func finFrame(
         _ tuple: FourTuple, sequence: UInt32, acknowledgement: UInt32, window: UInt16, toWorkload: Bool
     ) -> [UInt8] {
         tcp(
@@ -148,7 +148,7 @@ package struct FrameWriter: Sendable {
 
     /// Returns the frames that carry one UDP datagram to the workload, fragmented if it exceeds the MTU. Returns no frames for a
     /// payload of more than 65,507 bytes.
-    package mutating func datagram(_ tuple: FourTuple, _ data: some Collection<UInt8>) -> [[UInt8]] {
+    package mutating func datagramFrames(_ tuple: FourTuple, _ data: some Collection<UInt8>) -> [[UInt8]] {
         let count = UDPDatagram.headerCount + data.count
         guard data.count <= Limits.datagramBytesMaximum else { return [] }
         var datagram: [UInt8] = []
@@ -175,7 +175,9 @@ package struct FrameWriter: Sendable {
 
     /// Returns a single frame for libslirp that holds a reassembled UDP datagram from the workload, with its header, even though
     /// it exceeds the MTU.
-    func whole(_ datagram: [UInt8], from source: IPv4Address, to destination: IPv4Address) -> [UInt8] {
+    func unfragmentedFrame(_ datagram: [UInt8], from source: IPv4Address, to destination: IPv4Address)
+        -> [UInt8]
+    {
         ipv4(
             source, destination, protocol: FlowProtocol.udp.rawValue, datagram[...], toWorkload: false)
     }
@@ -183,7 +185,7 @@ package struct FrameWriter: Sendable {
     // MARK: ICMP
 
     /// Returns an ICMP "destination unreachable" message that answers the packet in `frame` and quotes its beginning.
-    package func unreachable(
+    package func unreachableFrame(
         _ code: UnreachableCode, answering packet: IPv4Packet, in frame: RawSpan, from source: IPv4Address
     ) -> [UInt8] {
         // RFC 792 requires quoting the IP header and 8 payload bytes. Quote up to 64, so that programs can see longer headers.

@@ -5,7 +5,7 @@ import Workloads
 package enum OffloadedChecksum {
     /// Computes and overwrites the checksum of a TCP or UDP frame. Other frames are left unchanged, including fragments, whose
     /// checksums the kernel has already computed.
-    package static func complete(_ frame: UnsafeMutableRawBufferPointer) {
+    package static func fillIn(_ frame: UnsafeMutableRawBufferPointer) {
         let readable = UnsafeRawBufferPointer(frame)
         guard case .ipv4(let packet)? = try? EthernetFrame(readable.bytes),
             let flowProtocol = FlowProtocol(rawValue: packet.protocol)

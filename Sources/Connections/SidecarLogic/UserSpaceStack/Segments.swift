@@ -43,13 +43,13 @@ package struct TCPSegment: Equatable, Sendable {
     }
 
     /// Whether this is a connection's initial SYN.
-    package var isOpening: Bool { flags.intersection([.syn, .ack, .rst, .fin]) == .syn }
+    package var isInitialSYN: Bool { flags.intersection([.syn, .ack, .rst, .fin]) == .syn }
 
     /// The sequence number after the segment's data, which is that of its FIN if it has one.
     var dataEnd: UInt32 { sequence &+ UInt32(truncatingIfNeeded: dataCount) }
 
     /// The number of sequence numbers that the segment consumes: its payload, plus one each for SYN and FIN.
-    package var sequenceCount: UInt32 {
+    package var sequenceLength: UInt32 {
         UInt32(truncatingIfNeeded: dataCount) &+ (flags.contains(.syn) ? 1 : 0)
             &+ (flags.contains(.fin) ? 1 : 0)
     }
@@ -106,5 +106,5 @@ package struct ICMPMessage: Equatable, Sendable {
 
     /// Whether this is an echo, timestamp or address mask request. Requests may be answered with an ICMP error, but errors never
     /// may (RFC 1122 §3.2.2).
-    var isQuestion: Bool { type == ICMPMessage.echoRequest || type == 13 || type == 17 }
+    var isRequest: Bool { type == ICMPMessage.echoRequest || type == 13 || type == 17 }
 }

@@ -19,7 +19,7 @@ package enum SlirpClock {
     }
 
     /// Converts a timeout in libslirp's slowed milliseconds to real milliseconds.
-    package static func wait(_ milliseconds: UInt32) -> UInt32 {
+    package static func realMilliseconds(_ milliseconds: UInt32) -> UInt32 {
         milliseconds < .max / 2 ? (milliseconds * 5 + 3) / 4 : milliseconds
     }
 

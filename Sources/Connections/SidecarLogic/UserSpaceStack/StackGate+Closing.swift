@@ -10,7 +10,7 @@
 //   - libslirp's FIN passes only if the remote side really sent one, after the data that the workload was given.
 //   - If the socket has failed, the shell hides the error from libslirp and lets it read the rest. The gate then resets both ends.
 //
-//   Each wait depends on the socket's queues, which the I/O shell reports to `review` after every event loop iteration.
+//   Each wait depends on the socket's queues, which the I/O shell reports to `advanceClosing` after every event loop iteration.
 
 import Identity
 import Primitives
@@ -30,7 +30,7 @@ package struct SocketQueues: Sendable {
 
 /// The shutdown state of a connection in which at least one direction is closing.
 struct ConnectionClosing: Sendable {
-    enum WorkloadEnd: Equatable {
+    enum WorkloadFINState: Equatable {
         case open
         case withheld(sequence: UInt32)
         case passed
@@ -38,7 +38,7 @@ struct ConnectionClosing: Sendable {
 
     enum Side { case workload, far }
 
-    var workloadEnd = WorkloadEnd.open
+    var workloadEnd = WorkloadFINState.open
     /// Whether the sidecar has confirmed that the peer sent a FIN. Used for connections to virtual addresses.
     var mayEnd = false
     /// The sequence number of a FIN from libslirp that is being withheld from the workload.
@@ -48,7 +48,7 @@ struct ConnectionClosing: Sendable {
     /// The side that has reset the connection, and the deadline for delivering its last bytes.
     var failure: (side: Side, deadline: ProgressDeadline)?
     /// The outcome to report if the gate has closed the connection because the workload exited; otherwise nil.
-    var outcome: EgressReport.End?
+    var outcome: EgressReport.CloseCause?
 }
 
 extension StackGate {
@@ -66,7 +66,7 @@ extension StackGate {
     // MARK: From the workload
 
     /// Passes a segment of a known connection to libslirp. A FIN or RST is withheld until earlier data has been written.
-    mutating func input(
+    mutating func forwardToSlirp(
         _ segment: TCPSegment, _ packet: IPv4Packet, in frame: RawSpan, of flow: StackFlow,
         at now: MonotonicTime,
         effects: inout [Effect]
@@ -76,9 +76,9 @@ extension StackGate {
         else { return effects.append(.input(flow)) }
         let failed: ConnectionClosing.Side? = closings[flow]?.failure?.side
         guard failed != .workload else { return }
-        if segment.flags.contains(.rst), failed == nil { return fail(flow, at: .workload, now) }
+        if segment.flags.contains(.rst), failed == nil { return beginReset(flow, at: .workload, now) }
         var cleared: TCPSegment.Flags = []
-        if segment.flags.contains(.urgent), !keepsUrgency(segment, flow) { cleared.insert(.urgent) }
+        if segment.flags.contains(.urgent), !mayKeepUrgentFlag(segment, flow) { cleared.insert(.urgent) }
         if segment.flags.contains(.fin), closings[flow]?.workloadEnd != .passed {
             cleared.insert(.fin)
             closings[flow, default: ConnectionClosing()].workloadEnd = .withheld(sequence: segment.dataEnd)
@@ -91,7 +91,7 @@ extension StackGate {
 
     /// Returns whether the segment may keep its URG flag. Streams between sidecars have no urgent mark, and libslirp corrupts a
     /// stream whose urgent pointer is too far ahead.
-    private func keepsUrgency(_ segment: TCPSegment, _ flow: StackFlow) -> Bool {
+    private func mayKeepUrgentFlag(_ segment: TCPSegment, _ flow: StackFlow) -> Bool {
         !meshRange.contains(flow.destination.address)
             && Int(segment.urgentPointer) <= min(segment.dataCount, StackGate.urgentBytesMaximum)
     }
@@ -101,7 +101,7 @@ extension StackGate {
     /// Decides whether to drop a segment from libslirp, or to withhold its FIN. Returns nil if the segment passes unchanged.
     ///
     /// - Parameter isAtEnd: whether the socket has reached end of file, without a reset, after the given byte count (modulo 2³²).
-    mutating func withhold(
+    mutating func filterClosingSegment(
         _ segment: TCPSegment, _ packet: IPv4Packet, in frame: RawSpan, of flow: StackFlow,
         at now: MonotonicTime,
         isAtEnd: (StackFlow, UInt32) -> Bool
@@ -115,14 +115,14 @@ extension StackGate {
             // sequence numbers.
             guard segment.dataCount == 0 || !end.precedes(segment.dataEnd) else { return .drop }
         } else {
-            guard segment.flags.contains(.fin), !numbers.hasStackEnded, let first = numbers.firstStackByte
+            guard segment.flags.contains(.fin), !numbers.hasSlirpSentFIN, let first = numbers.firstStackByte
             else { return nil }
             let isComplete: Bool = isAtEnd(flow, segment.dataEnd &- first)
-            if isComplete, closing?.mayEnd == true || !needsAnnouncedEnd(flow) { return nil }
+            if isComplete, closing?.mayEnd == true || !needsFINConfirmation(flow) { return nil }
             closings[flow, default: ConnectionClosing()].withheldEnd = segment.dataEnd
             closings[flow]?.announcementDue = now + Limits.endAnnouncementTimeout
             flowsUnderReview.insert(flow)
-            if !isComplete { fail(flow, at: .far, now) }
+            if !isComplete { beginReset(flow, at: .far, now) }
         }
         return segment.flags.contains(.fin)
             ? .replace(FrameWriter.clearing(.fin, of: packet, in: frame)) : nil
@@ -130,7 +130,7 @@ extension StackGate {
 
     /// Returns whether a FIN on this connection needs the sidecar's confirmation. The DNS server and the state store are exempt,
     /// because they close their sockets without sending one.
-    private func needsAnnouncedEnd(_ flow: StackFlow) -> Bool {
+    private func needsFINConfirmation(_ flow: StackFlow) -> Bool {
         exchangesEnds && meshRange.contains(flow.destination.address)
             && ![meshRange.nameService, meshRange.stateEndpoint].contains(Endpoint(flow.destination))
     }
@@ -141,21 +141,21 @@ extension StackGate {
     /// real FIN.
     ///
     /// - Parameter ends: the connection's endpoints, with the virtual address as the source.
-    package mutating func finish(_ ends: FourTuple, effects: inout [Effect]) {
+    package mutating func handlePeerFIN(_ ends: FourTuple, effects: inout [Effect]) {
         guard let flow = connection(between: ends) else { return }
         closings[flow, default: ConnectionClosing()].mayEnd = true
         closings[flow]?.announcementDue = nil
         guard closings[flow]?.failure == nil, let sequence = closings[flow]?.withheldEnd.take() else {
             return
         }
-        endStackDirection(of: flow, at: sequence, effects: &effects)
+        sendFINToWorkload(of: flow, at: sequence, effects: &effects)
     }
 
     /// Records that the peer has reset the connection. The workload is reset after it has received the bytes still in the socket.
     ///
     /// - Parameter ends: the connection's endpoints, with the virtual address as the source.
     package mutating func resetAfterData(_ ends: FourTuple, at now: MonotonicTime) {
-        if let flow = connection(between: ends) { fail(flow, at: .far, now) }
+        if let flow = connection(between: ends) { beginReset(flow, at: .far, now) }
     }
 
     // MARK: Socket events from the I/O shell
@@ -163,7 +163,7 @@ extension StackGate {
     /// Handles an error or hang-up on the connection's socket. Failures of a socket that is still connecting are left to libslirp.
     ///
     /// - Parameter hasToWrite: whether libslirp has buffered bytes for the socket.
-    package mutating func socketClosed(
+    package mutating func handleSocketHangUp(
         _ flow: StackFlow, hasError: Bool, hasToWrite: Bool, at now: MonotonicTime
     ) {
         guard let numbers = self[numbers: flow], numbers.isOpen, !numbers.isFinished else { return }
@@ -172,15 +172,15 @@ extension StackGate {
         let isEarly: Bool =
             !meshRange.contains(flow.destination.address) && closings[flow]?.workloadEnd != .passed
         guard hasError || hasToWrite || isEarly else { return }
-        guard closings[flow]?.failure?.side == .workload else { return fail(flow, at: .far, now) }
+        guard closings[flow]?.failure?.side == .workload else { return beginReset(flow, at: .far, now) }
         closings[flow]?.failure?.deadline = ProgressDeadline(stall: .seconds(0), limit: .seconds(0), at: now)
     }
 
     /// Whether a reset is waiting for the connection's last bytes.
     package func isResetting(_ flow: StackFlow) -> Bool { closings[flow]?.failure != nil }
 
-    /// Returns whether the connection has a deadline, so that `review` must be called even without events. Only then does
-    /// `review` need the socket's queue lengths.
+    /// Returns whether the connection has a deadline, so that `advanceClosing` must be called even without events. Only then does
+    /// `advanceClosing` need the socket's queue lengths.
     package func hasDeadline(_ flow: StackFlow) -> Bool {
         isResetting(flow) || closings[flow]?.announcementDue != nil
     }
@@ -189,7 +189,7 @@ extension StackGate {
     package func hasSocketFailed(_ flow: StackFlow) -> Bool { closings[flow]?.failure?.side == .far }
 
     /// Forwards the withheld FIN or reset of a connection in `flowsUnderReview` once all data before it has been delivered.
-    package mutating func review(
+    package mutating func advanceClosing(
         _ flow: StackFlow, _ queues: SocketQueues, at now: MonotonicTime, effects: inout [Effect]
     ) {
         guard let numbers = self[numbers: flow], let closing = closings[flow] else {
@@ -199,7 +199,7 @@ extension StackGate {
         if case .withheld(let sequence) = closing.workloadEnd, !queues.hasToWrite,
             closing.failure?.side != .far
         {
-            return endWorkloadDirection(of: flow, at: sequence, numbers, effects: &effects)
+            return forwardWorkloadFIN(of: flow, at: sequence, numbers, effects: &effects)
         }
         switch closing.failure?.side {
         case .workload?:
@@ -210,14 +210,14 @@ extension StackGate {
             if isLate || left == 0 && !queues.hasToWrite {
                 resetStack(tuple(of: flow), numbers, effects: &effects)
             }
-        case .far?: reviewFailedSocket(flow, closing, numbers, queues, at: now, effects: &effects)
+        case .far?: resetOnceDelivered(flow, closing, numbers, queues, at: now, effects: &effects)
         case nil:
-            if closing.announcementDue.map({ now >= $0 }) == true { fail(flow, at: .far, now) }
-            leaveReviewIfDone(flow)
+            if closing.announcementDue.map({ now >= $0 }) == true { beginReset(flow, at: .far, now) }
+            stopPollingIfDone(flow)
         }
     }
 
-    private mutating func reviewFailedSocket(
+    private mutating func resetOnceDelivered(
         _ flow: StackFlow, _ closing: ConnectionClosing, _ numbers: SequenceNumbers, _ queues: SocketQueues,
         at now: MonotonicTime, effects: inout [Effect]
     ) {
@@ -228,51 +228,52 @@ extension StackGate {
         let isDelivered: Bool =
             closing.withheldEnd.map { $0 == expected }
             ?? (queues.unread == 0 && numbers.stackNext == numbers.workloadExpects
-                && (numbers.hasStackEnded || Int(numbers.workloadWindow) >= StackNetwork.transmissionUnit))
+                && (numbers.hasSlirpSentFIN || Int(numbers.workloadWindow) >= StackNetwork.transmissionUnit))
         guard isDelivered || isLate else { return }
         let hasEnd: Bool =
             meshRange.contains(flow.destination.address)
             ? closing.mayEnd && closing.withheldEnd == nil
             : UInt32(truncatingIfNeeded: queues.received) == expected &- (numbers.firstStackByte ?? 0) &+ 1
-        if isDelivered, hasEnd, queues.unread == 0, !numbers.hasStackEnded {
-            endStackDirection(of: flow, at: expected, effects: &effects)
+        if isDelivered, hasEnd, queues.unread == 0, !numbers.hasSlirpSentFIN {
+            sendFINToWorkload(of: flow, at: expected, effects: &effects)
         }
         resetBothEnds(of: tuple(of: flow), self[numbers: flow] ?? numbers, effects: &effects)
     }
 
-    private mutating func leaveReviewIfDone(_ flow: StackFlow) {
+    private mutating func stopPollingIfDone(_ flow: StackFlow) {
         if case .withheld? = closings[flow]?.workloadEnd { return }
         if !hasDeadline(flow) { flowsUnderReview.remove(flow) }
     }
 
-    private mutating func fail(_ flow: StackFlow, at side: ConnectionClosing.Side, _ now: MonotonicTime) {
+    private mutating func beginReset(_ flow: StackFlow, at side: ConnectionClosing.Side, _ now: MonotonicTime)
+    {
         guard closings[flow]?.failure == nil else { return }
         closings[flow, default: ConnectionClosing()].failure = (side, .beforeReset(at: now))
         flowsUnderReview.insert(flow)
     }
 
-    private mutating func endWorkloadDirection(
+    private mutating func forwardWorkloadFIN(
         of flow: StackFlow, at sequence: UInt32, _ numbers: SequenceNumbers, effects: inout [Effect]
     ) {
         closings[flow]?.workloadEnd = .passed
-        leaveReviewIfDone(flow)
+        stopPollingIfDone(flow)
         if let id = connections[flow]?.id {
             if exchangesEnds { effects.append(.report(.ended(id, isClean: true))) }
         } else {
             effects.append(.closeInOrder(flow))
         }
-        let frame: [UInt8] = writer.finish(
+        let frame: [UInt8] = writer.finFrame(
             tuple(of: flow), sequence: sequence, acknowledgement: numbers.workloadExpects ?? 0,
             window: numbers.workloadWindow, toWorkload: false)
         effects.append(.inject(frame, flow))
     }
 
-    private mutating func endStackDirection(of flow: StackFlow, at sequence: UInt32, effects: inout [Effect])
+    private mutating func sendFINToWorkload(of flow: StackFlow, at sequence: UInt32, effects: inout [Effect])
     {
         guard let numbers = self[numbers: flow] else { return }
-        connections[flow]?.numbers.stackEnded(at: sequence)
-        egress[flow]?.numbers.stackEnded(at: sequence)
-        let frame: [UInt8] = writer.finish(
+        connections[flow]?.numbers.recordSlirpFIN(at: sequence)
+        egress[flow]?.numbers.recordSlirpFIN(at: sequence)
+        let frame: [UInt8] = writer.finFrame(
             tuple(of: flow).reversed, sequence: sequence, acknowledgement: numbers.stackExpects ?? 0,
             window: numbers.stackWindow, toWorkload: true)
         effects.append(.transmit(frame))
@@ -289,20 +290,22 @@ extension StackGate {
 
     /// Returns whether libslirp has written all of the workload's data and its FIN to the socket, and neither side has reset the
     /// connection.
-    package func hasPassedEnd(_ flow: StackFlow) -> Bool {
+    package func hasForwardedFIN(_ flow: StackFlow) -> Bool {
         closings[flow]?.workloadEnd == .passed && !isResetting(flow)
     }
 
     /// Makes libslirp close the socket of a workload that has exited: gracefully if `outcome` is `finished`, and otherwise with a
     /// reset.
-    package mutating func close(_ flow: StackFlow, as outcome: EgressReport.End, effects: inout [Effect]) {
+    package mutating func close(
+        _ flow: StackFlow, as outcome: EgressReport.CloseCause, effects: inout [Effect]
+    ) {
         guard let numbers = self[numbers: flow] else { return }
         closings[flow, default: ConnectionClosing()].outcome = outcome
         resetBothEnds(of: tuple(of: flow), numbers, effects: &effects)
     }
 
     /// Returns the outcome to report for the connection if libslirp closes its socket now.
-    package func outcome(of flow: StackFlow) -> EgressReport.End {
+    package func outcome(of flow: StackFlow) -> EgressReport.CloseCause {
         guard let numbers = self[numbers: flow] else { return .revoked }
         return closings[flow]?.outcome ?? (numbers.isFinished || !numbers.isOpen ? .finished : .reset)
     }

@@ -38,7 +38,7 @@ extension StackGate {
     private mutating func receiveEgress(
         _ datagram: [UInt8], _ last: IPv4Fragment, at now: MonotonicTime, effects: inout [Effect]
     ) {
-        let frame = writer.whole(datagram, from: last.source, to: last.destination)
+        let frame = writer.unfragmentedFrame(datagram, from: last.source, to: last.destination)
         let span = frame.span.bytes
         guard case .ipv4(let packet)? = try? EthernetFrame(span), let read = UDPDatagram(packet, in: span)
         else { return }
@@ -50,7 +50,7 @@ extension StackGate {
             case .hearSidecar:
                 // Restore the earlier fragments, because the last fragment is processed again after the sidecar's pending
                 // messages have been read.
-                fragments.putBack(datagram, without: last)
+                fragments.undoReassembly(datagram, without: last)
                 effects.append(effect)
             default: effects.append(effect)
             }
@@ -62,23 +62,23 @@ extension StackGate {
     /// Opens a UDP flow for a reply from a different port of a host that the workload has contacted. The workload may then
     /// continue with that port from its original source port, as TFTP does (RFC 1350 §4). Returns false if no request matches or
     /// the limit is reached.
-    mutating func openAnswer(_ flow: StackFlow, at now: MonotonicTime) -> Bool {
+    mutating func openReplyFlow(_ flow: StackFlow, at now: MonotonicTime) -> Bool {
         guard let port = asked[flow.toAnyPort]?.last, associationCount < Limits.stackAssociationsMaximum
         else { return false }
         var effects: [Effect] = []
         open(flow, at: now, effects: &effects)
-        let askedPort = egress[flow.to(port)]?.askedPort ?? port
+        let askedPort = egress[flow.withDestinationPort(port)]?.askedPort ?? port
         egress[flow]?.askedPort = askedPort
         for case .report(let report) in effects { lateReports.append(report) }
         return true
     }
 
-    mutating func reportLate(effects: inout [Effect]) {
+    mutating func flushDeferredReports(effects: inout [Effect]) {
         for report in lateReports { effects.append(.report(report)) }
         lateReports.removeAll()
     }
 
-    mutating func forgetAsked(_ flow: StackFlow) {
+    mutating func removeRequestedPort(_ flow: StackFlow) {
         guard var ports = asked[flow.toAnyPort] else { return }
         ports.removeAll { $0 == flow.destination.port }
         asked[flow.toAnyPort] = ports.isEmpty ? nil : ports
@@ -86,10 +86,10 @@ extension StackGate {
 }
 
 extension StackFlow {
-    func to(_ port: UInt16) -> StackFlow {
+    func withDestinationPort(_ port: UInt16) -> StackFlow {
         StackFlow(flowProtocol, sourcePort: sourcePort, destination: IPv4Endpoint(destination.address, port))
     }
 
     /// The key that represents all flows from this source port to this destination host.
-    var toAnyPort: StackFlow { to(0) }
+    var toAnyPort: StackFlow { withDestinationPort(0) }
 }

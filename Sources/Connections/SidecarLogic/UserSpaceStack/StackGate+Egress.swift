@@ -9,7 +9,7 @@ struct StackAllowance: Hashable, Sendable {
     var flowProtocol: FlowProtocol
 
     /// The period in which new flows may be opened. If `until` is nil, it lasts as long as the configuration lists the address.
-    struct Term: Sendable {
+    struct ValidityPeriod: Sendable {
         var until: MonotonicTime?
 
         func isOpen(at now: MonotonicTime) -> Bool { until.map { now < $0 } ?? true }
@@ -49,7 +49,7 @@ extension StackGate {
             allowances = allowances.filter { $0.value.isOpen(at: now) }
             guard allowances.count < Limits.stackAllowancesMaximum else { return false }
         }
-        allowances[allowance] = StackAllowance.Term(until: until)
+        allowances[allowance] = StackAllowance.ValidityPeriod(until: until)
         return true
     }
 
@@ -67,7 +67,7 @@ extension StackGate {
             ranges = ranges.filter { $0.value.isOpen(at: now) }
             guard ranges.count < Limits.stackRangesMaximum else { return false }
         }
-        ranges[range] = StackAllowance.Term(until: until)
+        ranges[range] = StackAllowance.ValidityPeriod(until: until)
         return true
     }
 
@@ -78,23 +78,25 @@ extension StackGate {
         effects: inout [Effect]
     ) {
         allowances[StackAllowance(endpoint: endpoint, flowProtocol: flowProtocol)] = nil
-        cut(at: now, effects: &effects) { $0.flowProtocol == flowProtocol && $0.destination == endpoint }
+        closeRevokedFlows(at: now, effects: &effects) {
+            $0.flowProtocol == flowProtocol && $0.destination == endpoint
+        }
     }
 
     package mutating func revoke(_ range: EgressRange, at now: MonotonicTime, effects: inout [Effect]) {
         ranges[range] = nil
         // Match regardless of the address's current scope, because the scope may have changed since the flow was allowed.
-        cut(at: now, effects: &effects) { range.contains(Endpoint($0.destination), at: .link) }
+        closeRevokedFlows(at: now, effects: &effects) { range.contains(Endpoint($0.destination), at: .link) }
     }
 
     /// Closes the flows that match `wasAllowed` and that no remaining entry allows. Each flow is checked against the destination
     /// that the workload originally addressed.
-    private mutating func cut(
+    private mutating func closeRevokedFlows(
         at now: MonotonicTime, effects: inout [Effect], where wasAllowed: (StackFlow) -> Bool
     ) {
-        reportLate(effects: &effects)
+        flushDeferredReports(effects: &effects)
         for (flow, state) in egress where !state.isRevoked {
-            let asked = state.askedPort.map(flow.to) ?? flow
+            let asked = state.askedPort.map(flow.withDestinationPort) ?? flow
             guard wasAllowed(asked), !isAllowed(asked, at: now) else { continue }
             guard flow.flowProtocol == .tcp else {
                 endEgress(flow, .revoked, at: now, effects: &effects)
@@ -126,31 +128,31 @@ extension StackGate {
             .tcp, sourcePort: segment.sourcePort,
             destination: IPv4Endpoint(packet.destination, segment.destinationPort))
         if let state = egress[flow] {
-            guard !state.isRevoked else { return refuse(segment, packet, effects: &effects) }
+            guard !state.isRevoked else { return refuseWithReset(segment, packet, effects: &effects) }
             // Detect a new connection that reuses the addresses of a flow in TIME-WAIT, because it needs its own permission check.
             let isNew =
-                segment.isOpening
-                && state.numbers.workloadNext != segment.sequence &+ segment.sequenceCount
+                segment.isInitialSYN
+                && state.numbers.workloadNext != segment.sequence &+ segment.sequenceLength
             // Drop the SYN while the previous connection is still being reset. The kernel will retransmit it.
             if isNew, isResetting(flow) { return }
             if isNew, let refusal = refusal(of: flow, at: now) {
-                if mayBeAllowedNow(refusal) { return effects.append(.hearSidecar) }
-                refuse(segment, packet, effects: &effects)
+                if mayHavePendingPermission(refusal) { return effects.append(.hearSidecar) }
+                refuseWithReset(segment, packet, effects: &effects)
                 return report(refusal, of: flow, at: now, effects: &effects)
             }
             egress[flow]?.sent &+= UInt64(segment.dataCount)
-            if egress[flow]?.numbers.workloadSent(segment) == true { finished.append(flow) }
+            if egress[flow]?.numbers.recordWorkloadSegment(segment) == true { finished.append(flow) }
             egress[flow]?.lastAt = now
-            return input(segment, packet, in: frame, of: flow, at: now, effects: &effects)
+            return forwardToSlirp(segment, packet, in: frame, of: flow, at: now, effects: &effects)
         }
-        guard segment.isOpening else { return refuse(segment, packet, effects: &effects) }
+        guard segment.isInitialSYN else { return refuseWithReset(segment, packet, effects: &effects) }
         guard let refusal = refusal(of: flow, at: now) else {
             open(flow, at: now, effects: &effects)
-            _ = egress[flow]?.numbers.workloadSent(segment)
+            _ = egress[flow]?.numbers.recordWorkloadSegment(segment)
             return effects.append(.open(flow))
         }
-        if mayBeAllowedNow(refusal) { return effects.append(.hearSidecar) }
-        refuse(segment, packet, effects: &effects)
+        if mayHavePendingPermission(refusal) { return effects.append(.hearSidecar) }
+        refuseWithReset(segment, packet, effects: &effects)
         report(refusal, of: flow, at: now, effects: &effects)
     }
 
@@ -172,10 +174,12 @@ extension StackGate {
             }
         }
         if egress[flow] == nil {
-            if associationCount >= Limits.stackAssociationsMaximum { makeRoom(at: now, effects: &effects) }
+            if associationCount >= Limits.stackAssociationsMaximum {
+                evictIdleAssociations(at: now, effects: &effects)
+            }
             if let refusal = refusal(of: flow, at: now) {
-                if mayBeAllowedNow(refusal) { return effects.append(.hearSidecar) }
-                prohibit(packet, in: frame, .administrativelyProhibited, effects: &effects)
+                if mayHavePendingPermission(refusal) { return effects.append(.hearSidecar) }
+                refuseWithICMP(packet, in: frame, .administrativelyProhibited, effects: &effects)
                 return report(refusal, of: flow, at: now, effects: &effects)
             }
             open(flow, at: now, effects: &effects)
@@ -190,10 +194,10 @@ extension StackGate {
         guard isAllowed(flow, at: now) else { return .notAllowed }
         let hasAssociation =
             flow.flowProtocol == .tcp || associationCount < Limits.stackAssociationsMaximum
-        return hasRoom && hasAssociation ? nil : .limit
+        return canOpenSocket && hasAssociation ? nil : .limit
     }
 
-    private func mayBeAllowedNow(_ refusal: EgressReport.Refusal) -> Bool {
+    private func mayHavePendingPermission(_ refusal: EgressReport.Refusal) -> Bool {
         refusal == .notAllowed && !hasHeard
     }
 
@@ -219,19 +223,19 @@ extension StackGate {
     // MARK: Closing flows
 
     mutating func endEgress(
-        _ flow: StackFlow, _ end: EgressReport.End, at now: MonotonicTime, effects: inout [Effect]
+        _ flow: StackFlow, _ end: EgressReport.CloseCause, at now: MonotonicTime, effects: inout [Effect]
     ) {
         guard let state = egress.removeValue(forKey: flow) else { return }
         if flow.flowProtocol == .udp {
             associationCount -= 1
-            forgetAsked(flow)
+            removeRequestedPort(flow)
         }
         // A revoked flow was reported when it was revoked.
         if !state.isRevoked { report(flow, state, end, at: now, effects: &effects) }
     }
 
     private func report(
-        _ flow: StackFlow, _ state: EgressFlow, _ end: EgressReport.End, at now: MonotonicTime,
+        _ flow: StackFlow, _ state: EgressFlow, _ end: EgressReport.CloseCause, at now: MonotonicTime,
         effects: inout [Effect]
     ) {
         let event = EgressReport.Event.closed(
@@ -248,7 +252,7 @@ extension StackGate {
         }
     }
 
-    private mutating func makeRoom(at now: MonotonicTime, effects: inout [Effect]) {
+    private mutating func evictIdleAssociations(at now: MonotonicTime, effects: inout [Effect]) {
         let flows = egress
         let evicted = eviction.selectVictims(
             among: flows.filter { $0.key.flowProtocol == .udp }.map { ($0.key, $0.value.lastAt) }, at: now)
@@ -270,12 +274,12 @@ extension StackGate {
     /// Returns the verdict on a frame that libslirp sends to the workload.
     ///
     /// - Parameter isAtEnd: whether a connection's socket has received a FIN after the given byte count (modulo 2³²).
-    package mutating func passes(
+    package mutating func filterSlirpFrame(
         _ frame: RawSpan, at now: MonotonicTime, isAtEnd: (StackFlow, UInt32) -> Bool
     ) -> FrameVerdict {
         // ARP frames pass. Of a fragmented datagram only the first fragment is checked, because the later ones are useless without it.
         guard case .ipv4(let packet)? = try? EthernetFrame(frame) else {
-            return isFirstFragment(frame) ? passesFragment(frame, at: now) : .pass
+            return isFirstFragment(frame) ? filterFragment(frame, at: now) : .pass
         }
         switch packet.protocol {
         case FlowProtocol.tcp.rawValue:
@@ -283,15 +287,15 @@ extension StackGate {
             let flow = StackFlow(
                 .tcp, sourcePort: segment.destinationPort,
                 destination: IPv4Endpoint(packet.source, segment.sourcePort))
-            let change: FrameVerdict? = withhold(
+            let change: FrameVerdict? = filterClosingSegment(
                 segment, packet, in: frame, of: flow, at: now, isAtEnd: isAtEnd)
             guard change != .drop else { return .drop }
             if change != nil { segment.flags.remove(.fin) }
             let verdict: FrameVerdict =
                 meshRange.contains(packet.source)
-                ? passesVirtual(segment, of: flow) : passesEgress(segment, of: flow, at: now)
+                ? filterVirtualSegment(segment, of: flow) : filterEgressSegment(segment, of: flow, at: now)
             return verdict == .pass ? change ?? .pass : verdict
-        case FlowProtocol.udp.rawValue: return passesDatagram(frame, packet.source, packet.payload, at: now)
+        case FlowProtocol.udp.rawValue: return filterDatagram(frame, packet.source, packet.payload, at: now)
         default: return .pass
         }
     }
@@ -300,15 +304,15 @@ extension StackGate {
         IPv4Fragment(frame).map { $0.offset == 0 } ?? false
     }
 
-    private mutating func passesFragment(_ frame: RawSpan, at now: MonotonicTime) -> FrameVerdict {
+    private mutating func filterFragment(_ frame: RawSpan, at now: MonotonicTime) -> FrameVerdict {
         guard let fragment = IPv4Fragment(frame), fragment.protocol == FlowProtocol.udp.rawValue
         else { return .drop }
-        return passesDatagram(frame, fragment.source, fragment.payload, at: now)
+        return filterDatagram(frame, fragment.source, fragment.payload, at: now)
     }
 
     /// Passes a datagram only if it comes from a host that the workload has sent to, because libslirp's socket accepts datagrams
     /// from any sender.
-    private mutating func passesDatagram(
+    private mutating func filterDatagram(
         _ frame: RawSpan, _ source: IPv4Address, _ payload: Range<Int>, at now: MonotonicTime
     ) -> FrameVerdict {
         guard payload.count >= UDPDatagram.headerCount else { return .drop }
@@ -316,20 +320,20 @@ extension StackGate {
         let flow = StackFlow(
             .udp, sourcePort: frame.uint16(start + 2),
             destination: IPv4Endpoint(source, frame.uint16(start)))
-        if egress[flow] == nil, !openAnswer(flow, at: now) { return .drop }
+        if egress[flow] == nil, !openReplyFlow(flow, at: now) { return .drop }
         let count = max(0, Int(frame.uint16(start + 4)) - UDPDatagram.headerCount)
         egress[flow]?.received &+= UInt64(count)
         egress[flow]?.lastAt = now
         return .pass
     }
 
-    private mutating func passesEgress(
+    private mutating func filterEgressSegment(
         _ segment: TCPSegment, of flow: StackFlow, at now: MonotonicTime
     ) -> FrameVerdict {
         guard let state = egress[flow] else { return .pass }
         guard !state.isRevoked else { return resetInstead(of: segment, flow) }
         egress[flow]?.received &+= UInt64(segment.dataCount)
-        if egress[flow]?.numbers.stackSent(segment) == true { finished.append(flow) }
+        if egress[flow]?.numbers.recordSlirpSegment(segment) == true { finished.append(flow) }
         egress[flow]?.lastAt = now
         return .pass
     }

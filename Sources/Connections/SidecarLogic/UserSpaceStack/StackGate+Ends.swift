@@ -20,21 +20,21 @@ struct SequenceNumbers: Sendable {
     private(set) var stackWindow: UInt16 = 0
     /// The sequence number of libslirp's first data byte, or nil until libslirp has answered the SYN.
     private(set) var firstStackByte: UInt32?
-    private var workloadEnd = DirectionEnd.open
-    private var stackEnd = DirectionEnd.open
+    private var workloadEnd = FINState.open
+    private var stackEnd = FINState.open
 
     /// The shutdown state of one direction: open, FIN sent, or FIN acknowledged.
-    private enum DirectionEnd: Equatable {
+    private enum FINState: Equatable {
         case open
         case sent(next: UInt32)
         case acknowledged
 
-        mutating func sender(sent segment: TCPSegment) {
+        mutating func recordFIN(sent segment: TCPSegment) {
             guard segment.flags.contains(.fin), self == .open else { return }
-            self = .sent(next: segment.sequence &+ segment.sequenceCount)
+            self = .sent(next: segment.sequence &+ segment.sequenceLength)
         }
 
-        mutating func receiver(sent segment: TCPSegment) {
+        mutating func recordAcknowledgement(sent segment: TCPSegment) {
             guard case .sent(segment.acknowledgement) = self, segment.flags.contains(.ack) else { return }
             self = .acknowledged
         }
@@ -42,38 +42,38 @@ struct SequenceNumbers: Sendable {
 
     var isFinished: Bool { workloadEnd == .acknowledged && stackEnd == .acknowledged }
     var isOpen: Bool { firstStackByte != nil }
-    var hasStackEnded: Bool { stackEnd != .open }
+    var hasSlirpSentFIN: Bool { stackEnd != .open }
 
     /// Records a segment from the workload. Returns true if the segment finishes the connection, so that both FINs are now
     /// acknowledged.
-    mutating func workloadSent(_ segment: TCPSegment) -> Bool {
-        workloadNext = segment.sequence &+ segment.sequenceCount
+    mutating func recordWorkloadSegment(_ segment: TCPSegment) -> Bool {
+        workloadNext = segment.sequence &+ segment.sequenceLength
         if segment.flags.contains(.ack) {
             workloadExpects = segment.acknowledgement
             workloadWindow = segment.window
         }
         guard !isFinished else { return false }
-        workloadEnd.sender(sent: segment)
-        stackEnd.receiver(sent: segment)
+        workloadEnd.recordFIN(sent: segment)
+        stackEnd.recordAcknowledgement(sent: segment)
         return isFinished
     }
 
     /// Records a segment from libslirp. Returns true if the segment finishes the connection, so that both FINs are now acknowledged.
-    mutating func stackSent(_ segment: TCPSegment) -> Bool {
-        stackNext = segment.sequence &+ segment.sequenceCount
+    mutating func recordSlirpSegment(_ segment: TCPSegment) -> Bool {
+        stackNext = segment.sequence &+ segment.sequenceLength
         if segment.flags.contains(.syn) { firstStackByte = segment.sequence &+ 1 }
         if segment.flags.contains(.ack) {
             stackExpects = segment.acknowledgement
             stackWindow = segment.window
         }
         guard !isFinished else { return false }
-        stackEnd.sender(sent: segment)
-        workloadEnd.receiver(sent: segment)
+        stackEnd.recordFIN(sent: segment)
+        workloadEnd.recordAcknowledgement(sent: segment)
         return isFinished
     }
 
     /// Records that the gate has sent a FIN to the workload on libslirp's behalf.
-    mutating func stackEnded(at sequence: UInt32) {
+    mutating func recordSlirpFIN(at sequence: UInt32) {
         stackNext = sequence &+ 1
         stackEnd = .sent(next: stackNext)
     }
@@ -98,7 +98,8 @@ extension StackGate {
         for sequence in sequences {
             effects.append(
                 .transmit(
-                    writer.resetWorkload(tuple, sequence: sequence, acknowledgement: numbers.workloadNext)))
+                    writer.resetFrameForWorkload(
+                        tuple, sequence: sequence, acknowledgement: numbers.workloadNext)))
         }
         resetStack(tuple, numbers, effects: &effects)
     }
@@ -106,24 +107,24 @@ extension StackGate {
     /// Resets libslirp's side of a connection. A second RST is sent at libslirp's last acknowledgement number, because with a
     /// zero window libslirp accepts no other.
     func resetStack(_ tuple: FourTuple, _ numbers: SequenceNumbers, effects: inout [Effect]) {
-        effects.append(.inject(writer.resetStack(tuple, sequence: numbers.workloadNext), nil))
+        effects.append(.inject(writer.resetFrameForSlirp(tuple, sequence: numbers.workloadNext), nil))
         guard let expected = numbers.stackExpects, expected != numbers.workloadNext else { return }
-        effects.append(.inject(writer.resetStack(tuple, sequence: expected), nil))
+        effects.append(.inject(writer.resetFrameForSlirp(tuple, sequence: expected), nil))
     }
 
-    /// Returns the connections that have finished since the last call. Call `release` to free each of them.
-    package mutating func takeFinished() -> [StackFlow] {
+    /// Returns the connections that have finished since the last call. Call `releaseFrame` to free each of them.
+    package mutating func takeFinishedConnections() -> [StackFlow] {
         defer { finished.removeAll(keepingCapacity: true) }
         return finished
     }
 
     /// Returns the RST frame that makes libslirp free a finished connection, or nil if it has already been freed.
-    package func release(_ flow: StackFlow) -> [UInt8]? {
+    package func releaseFrame(_ flow: StackFlow) -> [UInt8]? {
         let numbers =
             meshRange.contains(flow.destination.address)
             ? connections[flow]?.numbers : egress[flow]?.numbers
         // Check again that the connection is finished, because a new connection may have reused the same addresses by now.
         guard let numbers, numbers.isFinished else { return nil }
-        return writer.resetStack(tuple(of: flow), sequence: numbers.workloadNext)
+        return writer.resetFrameForSlirp(tuple(of: flow), sequence: numbers.workloadNext)
     }
 }

@@ -7,7 +7,7 @@ import Workloads
 
 /// A connection's SYN, which is held until the sidecar accepts or refuses the connection.
 struct HeldSegment: Sendable {
-    var id: StackQuestionID
+    var id: StackConnectionID
     var frame: [UInt8]
     var packet: IPv4Packet
     var segment: TCPSegment
@@ -16,14 +16,14 @@ struct HeldSegment: Sendable {
 }
 
 /// A connection to a virtual address that was admitted and is still in its TCP handshake.
-struct Opening: Sendable {
-    var id: StackQuestionID
+struct OpeningConnection: Sendable {
+    var id: StackConnectionID
     var deadline: MonotonicTime
     var numbers = SequenceNumbers()
 }
 
 struct Connection: Sendable {
-    let id: StackQuestionID
+    let id: StackConnectionID
     var numbers: SequenceNumbers
     /// Whether the sidecar has reset the connection. It then passes no data, and remains only until libslirp closes its socket.
     var isReset = false
@@ -39,22 +39,22 @@ extension StackGate {
     ) {
         guard configuration.datapath == .slirp, meshRange.isDialableAddress(packet.destination),
             packet.destination != configuration.own
-        else { return refuse(segment, packet, effects: &effects) }
+        else { return refuseWithReset(segment, packet, effects: &effects) }
         let flow = StackFlow(
             .tcp, sourcePort: segment.sourcePort,
             destination: IPv4Endpoint(packet.destination, segment.destinationPort))
-        guard segment.isOpening else {
+        guard segment.isInitialSYN else {
             return receiveVirtual(segment, packet, in: frame, of: flow, at: now, effects: &effects)
         }
         // Drop a duplicate of a held SYN, or a SYN while the previous connection is still being reset. The kernel will retransmit it.
         if held[flow] != nil || isResetting(flow) { return }
         if openings[flow] != nil { return effects.append(.input(flow)) }
-        guard held.count < Limits.stackHeldMaximum, hasRoom,
+        guard held.count < Limits.stackHeldMaximum, canOpenSocket,
             frame.byteCount <= Limits.stackHeldBytesMaximum
-        else { return refuse(segment, packet, effects: &effects) }
-        let id = StackQuestionID(number: nextQuestion)
+        else { return refuseWithReset(segment, packet, effects: &effects) }
+        let id = StackConnectionID(number: nextQuestion)
         nextQuestion &+= 1
-        if served.contains(flow.destination), letIn(flow, id, at: now, effects: &effects) {
+        if served.contains(flow.destination), admitConnection(flow, id, at: now, effects: &effects) {
             return effects.append(.input(flow))
         }
         held[flow] = HeldSegment(
@@ -71,10 +71,10 @@ extension StackGate {
     ) {
         if let index = connections.index(forKey: flow) {
             guard !connections.values[index].isReset else {
-                return refuse(segment, packet, effects: &effects)
+                return refuseWithReset(segment, packet, effects: &effects)
             }
-            if connections.values[index].numbers.workloadSent(segment) { finished.append(flow) }
-            return input(segment, packet, in: frame, of: flow, at: now, effects: &effects)
+            if connections.values[index].numbers.recordWorkloadSegment(segment) { finished.append(flow) }
+            return forwardToSlirp(segment, packet, in: frame, of: flow, at: now, effects: &effects)
         }
         // Drop other segments while the SYN is held, because libslirp would reset a connection that it doesn't know.
         guard held[flow] == nil else { return }
@@ -82,7 +82,7 @@ extension StackGate {
         guard openings[flow] == nil || !segment.flags.contains(.fin) else {
             return effects.append(.inject(FrameWriter.clearing(.fin, of: packet, in: frame), flow))
         }
-        _ = openings[flow]?.numbers.workloadSent(segment)
+        _ = openings[flow]?.numbers.recordWorkloadSegment(segment)
         effects.append(.input(flow))
     }
 
@@ -107,25 +107,25 @@ extension StackGate {
     /// Resets a connection left over from a previous stack process. Its program may be waiting for a reply and never send
     /// anything that would trigger a reset. A SYN is therefore sent to provoke a challenge ACK, which matches no connection here
     /// and is answered with a RST.
-    package mutating func disown(_ ends: FourTuple, effects: inout [Effect]) {
+    package mutating func resetOrphanedConnection(_ ends: FourTuple, effects: inout [Effect]) {
         let flow = StackFlow(.tcp, sourcePort: ends.source.port, destination: ends.destination)
         guard ends.source.address == configuration.own, connections[flow] == nil, openings[flow] == nil,
             held[flow] == nil, egress[flow] == nil
         else { return }
-        effects.append(.transmit(writer.challenge(ends)))
+        effects.append(.transmit(writer.challengeSYNFrame(ends)))
     }
 
     /// Applies the sidecar's decision about a held connection, unless the connection is no longer waiting for it.
-    package mutating func answer(
-        _ id: StackQuestionID, _ answer: StackAnswer, at now: MonotonicTime, effects: inout [Effect]
+    package mutating func handleSidecarAnswer(
+        _ id: StackConnectionID, _ answer: StackAnswer, at now: MonotonicTime, effects: inout [Effect]
     ) {
         guard let flow = questions[id], let segment = held[flow] else { return }
         switch answer {
         case .wait: held[flow]?.deadline = segment.since + Limits.stackWaitTime
-        case .refuse: refuseHeld(flow, effects: &effects)
+        case .refuse: refuseHeldConnection(flow, effects: &effects)
         case .open:
-            guard letIn(flow, id, at: now, effects: &effects) else {
-                return refuseHeld(flow, effects: &effects)
+            guard admitConnection(flow, id, at: now, effects: &effects) else {
+                return refuseHeldConnection(flow, effects: &effects)
             }
             questions[id] = nil
             held[flow] = nil
@@ -134,35 +134,37 @@ extension StackGate {
     }
 
     /// Prepares libslirp for the connection's SYN. Returns false if the limit on forwarded addresses is reached.
-    private mutating func letIn(
-        _ flow: StackFlow, _ id: StackQuestionID, at now: MonotonicTime, effects: inout [Effect]
+    private mutating func admitConnection(
+        _ flow: StackFlow, _ id: StackConnectionID, at now: MonotonicTime, effects: inout [Effect]
     ) -> Bool {
         if !forwards.contains(flow.destination) {
             guard forwards.count < Limits.stackForwardsMaximum else { return false }
             forwards.insert(flow.destination)
             effects.append(.forward(flow.destination))
         }
-        openings[flow] = Opening(id: id, deadline: now + StackGate.openingTime)
+        openings[flow] = OpeningConnection(id: id, deadline: now + StackGate.openingTime)
         return true
     }
 
     /// Admits future connections to `endpoint` without asking the sidecar. Once the limit on such endpoints is reached, further
     /// ones still require the sidecar's decision.
-    package mutating func serve(_ endpoint: IPv4Endpoint) {
+    package mutating func preauthorize(_ endpoint: IPv4Endpoint) {
         guard served.count < Limits.stackForwardsMaximum else { return }
         served.insert(endpoint)
     }
 
-    package mutating func withdraw(_ endpoint: IPv4Endpoint) { served.remove(endpoint) }
+    package mutating func removePreauthorization(_ endpoint: IPv4Endpoint) { served.remove(endpoint) }
 
-    private mutating func refuseHeld(_ flow: StackFlow, effects: inout [Effect]) {
+    private mutating func refuseHeldConnection(_ flow: StackFlow, effects: inout [Effect]) {
         guard let segment = held.removeValue(forKey: flow) else { return }
         questions[segment.id] = nil
-        refuse(segment.segment, segment.packet, effects: &effects)
+        refuseWithReset(segment.segment, segment.packet, effects: &effects)
     }
 
-    mutating func expireHeld(at now: MonotonicTime, effects: inout [Effect]) {
-        for (flow, segment) in held where segment.deadline <= now { refuseHeld(flow, effects: &effects) }
+    mutating func expireHeldConnections(at now: MonotonicTime, effects: inout [Effect]) {
+        for (flow, segment) in held where segment.deadline <= now {
+            refuseHeldConnection(flow, effects: &effects)
+        }
     }
 
     mutating func receiveVirtual(
@@ -170,7 +172,7 @@ extension StackGate {
     ) {
         guard configuration.datapath == .slirp, meshRange.isDialableAddress(packet.destination),
             packet.destination != configuration.own
-        else { return prohibit(packet, in: frame, .port, effects: &effects) }
+        else { return refuseWithICMP(packet, in: frame, .port, effects: &effects) }
         let tuple = FourTuple(
             source: IPv4Endpoint(packet.source, datagram.sourcePort),
             destination: IPv4Endpoint(packet.destination, datagram.destinationPort))
@@ -183,11 +185,11 @@ extension StackGate {
         guard meshRange.contains(tuple.source.address) || served.contains(tuple.source),
             tuple.destination.address == configuration.own
         else { return }
-        for frame in writer.datagram(tuple, data) { effects.append(.transmit(frame)) }
+        for frame in writer.datagramFrames(tuple, data) { effects.append(.transmit(frame)) }
     }
 
     /// Sends the workload an ICMP "port unreachable" error for a datagram that had no receiver. The source of `tuple` is the workload.
-    package mutating func unreachable(_ tuple: FourTuple, effects: inout [Effect]) {
+    package mutating func sendPortUnreachable(_ tuple: FourTuple, effects: inout [Effect]) {
         guard meshRange.contains(tuple.destination.address), tuple.source.address == configuration.own
         else { return }
         effects.append(.transmit(writer.portUnreachable(tuple)))
@@ -196,13 +198,13 @@ extension StackGate {
     // MARK: From libslirp
 
     /// Returns the verdict on a segment that libslirp sends from a virtual address.
-    mutating func passesVirtual(_ segment: TCPSegment, of flow: StackFlow) -> FrameVerdict {
+    mutating func filterVirtualSegment(_ segment: TCPSegment, of flow: StackFlow) -> FrameVerdict {
         guard let index = connections.index(forKey: flow) else {
-            _ = openings[flow]?.numbers.stackSent(segment)
+            _ = openings[flow]?.numbers.recordSlirpSegment(segment)
             return .pass
         }
         guard !connections.values[index].isReset else { return resetInstead(of: segment, flow) }
-        if connections.values[index].numbers.stackSent(segment) { finished.append(flow) }
+        if connections.values[index].numbers.recordSlirpSegment(segment) { finished.append(flow) }
         return .pass
     }
 
@@ -210,6 +212,6 @@ extension StackGate {
     /// a RST itself.
     func resetInstead(of segment: TCPSegment, _ flow: StackFlow) -> FrameVerdict {
         guard !segment.flags.contains(.rst) else { return .drop }
-        return .answer(writer.resetStack(tuple(of: flow), sequence: segment.acknowledgement))
+        return .answer(writer.resetFrameForSlirp(tuple(of: flow), sequence: segment.acknowledgement))
     }
 }

@@ -18,7 +18,7 @@
 //   unsolicited datagrams.
 //
 //   The gate does no I/O: it tracks open and pending flows, and returns effects to its shell. The shell reports
-//   each socket that libslirp opens or closes (`registered`, `unregistered`). The gate uses this to detect closed
+//   each socket that libslirp opens or closes (`handleSocketOpened`, `handleSocketClosed`). The gate uses this to detect closed
 //   flows, and to keep the socket count below the descriptor limit, because libslirp exits if it runs out.
 
 import Identity
@@ -79,7 +79,7 @@ package struct StackGate: Sendable {
     package enum Effect: Equatable, Sendable {
         /// Pass the frame just received to libslirp. A socket that libslirp opens while handling it belongs to this flow.
         case input(StackFlow)
-        /// Like `input`, for a flow's first frame. If libslirp opens no socket, the shell must call `failed`.
+        /// Like `input`, for a flow's first frame. If libslirp opens no socket, the shell must call `handleOpenFailure`.
         case open(StackFlow)
         /// Pass this frame to libslirp as if the workload had sent it.
         case inject([UInt8], StackFlow?)
@@ -107,10 +107,10 @@ package struct StackGate: Sendable {
 
     // Connections to virtual addresses.
     var held: [StackFlow: HeldSegment] = [:]
-    var questions: [StackQuestionID: StackFlow] = [:]
+    var questions: [StackConnectionID: StackFlow] = [:]
     var nextQuestion: UInt64 = 1
     /// The connections that were admitted and haven't finished their handshake with libslirp.
-    var openings: [StackFlow: Opening] = [:]
+    var openings: [StackFlow: OpeningConnection] = [:]
     /// The connections to virtual addresses that libslirp has forwarded to our Unix socket.
     var connections: [StackFlow: Connection] = [:]
     var forwards: Set<IPv4Endpoint> = []
@@ -131,8 +131,8 @@ package struct StackGate: Sendable {
 
     // Whether the sidecar's pending commands have been read for the current frame. The egress state follows.
     var hasHeard = false
-    var allowances: [StackAllowance: StackAllowance.Term] = [:]
-    var ranges: [EgressRange: StackAllowance.Term] = [:]
+    var allowances: [StackAllowance: StackAllowance.ValidityPeriod] = [:]
+    var ranges: [EgressRange: StackAllowance.ValidityPeriod] = [:]
     var egress: [StackFlow: EgressFlow] = [:]
     var associationCount = 0
     /// The destination ports that the workload has sent datagrams to, per source port and destination host.
@@ -149,13 +149,13 @@ package struct StackGate: Sendable {
     }
 
     /// The gratuitous ARP frame that must be passed to libslirp first, so that it learns the workload's IP and MAC addresses.
-    package var announcement: [UInt8] { writer.announcement(of: configuration.own) }
+    package var gratuitousARP: [UInt8] { writer.gratuitousARP(of: configuration.own) }
 
     /// Whether any admitted connection has no libslirp socket yet.
-    package var hasOpenings: Bool { !openings.isEmpty }
+    package var hasOpeningConnections: Bool { !openings.isEmpty }
 
     /// Whether libslirp may open another socket. Held and admitted connections count toward the limit, because they may still need one.
-    var hasRoom: Bool {
+    var canOpenSocket: Bool {
         socketCount + openings.count + held.count < configuration.flowsMaximum
     }
 
@@ -171,13 +171,13 @@ package struct StackGate: Sendable {
         self.hasHeard = hasHeard
         if !hasHeard { counters.frames &+= 1 }
         let read: EthernetFrame
-        do throws(EthernetFrame.Flaw) {
+        do throws(EthernetFrame.ParseError) {
             read = try EthernetFrame(frame)
         } catch {
             if error == .fragment {
                 receiveFragment(frame, at: now, effects: &effects)
             } else {
-                count(error)
+                countDroppedFrame(error)
             }
             return
         }
@@ -187,7 +187,7 @@ package struct StackGate: Sendable {
         }
     }
 
-    private mutating func count(_ flaw: EthernetFrame.Flaw) {
+    private mutating func countDroppedFrame(_ flaw: EthernetFrame.ParseError) {
         switch flaw {
         case .malformed, .options: counters.malformed &+= 1
         case .fragment: counters.fragments &+= 1
@@ -203,7 +203,7 @@ package struct StackGate: Sendable {
         }
         guard packet.isRequest, meshRange.contains(packet.target), packet.target != configuration.own
         else { return }
-        effects.append(.transmit(writer.answer(to: packet)))
+        effects.append(.transmit(writer.arpReply(to: packet)))
     }
 
     private mutating func receive(
@@ -246,7 +246,7 @@ package struct StackGate: Sendable {
                 receiveEgress(datagram, packet, in: frame, at: now, effects: &effects)
             }
         case IPv4Packet.icmp: receiveICMP(packet, in: frame, effects: &effects)
-        default: prohibit(packet, in: frame, .protocolUnreachable, effects: &effects)
+        default: refuseWithICMP(packet, in: frame, .protocolUnreachable, effects: &effects)
         }
     }
 
@@ -255,7 +255,7 @@ package struct StackGate: Sendable {
             counters.malformed &+= 1
             return
         }
-        guard message.isQuestion else {
+        guard message.isRequest else {
             counters.unserved &+= 1
             return
         }
@@ -265,22 +265,22 @@ package struct StackGate: Sendable {
         if isOurs, message.type == ICMPMessage.echoRequest {
             effects.append(.transmit(writer.echoReply(to: message, of: packet, in: frame)))
         } else {
-            prohibit(packet, in: frame, .administrativelyProhibited, effects: &effects)
+            refuseWithICMP(packet, in: frame, .administrativelyProhibited, effects: &effects)
         }
     }
 
     /// Refuses a non-TCP packet by sending an ICMP "destination unreachable" error.
-    mutating func prohibit(
+    mutating func refuseWithICMP(
         _ packet: IPv4Packet, in frame: RawSpan, _ code: FrameWriter.UnreachableCode,
         effects: inout [Effect]
     ) {
         counters.refused &+= 1
         effects.append(
             .transmit(
-                writer.unreachable(code, answering: packet, in: frame, from: meshRange.gateway)))
+                writer.unreachableFrame(code, answering: packet, in: frame, from: meshRange.gateway)))
     }
 
-    mutating func refuse(_ segment: TCPSegment, _ packet: IPv4Packet, effects: inout [Effect]) {
+    mutating func refuseWithReset(_ segment: TCPSegment, _ packet: IPv4Packet, effects: inout [Effect]) {
         counters.refused &+= 1
         if let reset = writer.reset(answering: segment, of: packet) { effects.append(.transmit(reset)) }
     }
@@ -294,9 +294,9 @@ package struct StackGate: Sendable {
 
     /// Records that libslirp opened a socket while handling a frame of `flow`. For a connection to a virtual address, returns the
     /// ID under which it was admitted; the caller must then accept the socket's other end.
-    package mutating func registered(
+    package mutating func handleSocketOpened(
         _ flow: StackFlow?, at now: MonotonicTime, effects: inout [Effect]
-    ) -> StackQuestionID? {
+    ) -> StackConnectionID? {
         socketCount += 1
         guard let flow, flow.flowProtocol == .tcp else { return nil }
         if meshRange.contains(flow.destination.address) {
@@ -309,14 +309,14 @@ package struct StackGate: Sendable {
         return nil
     }
 
-    /// Records that libslirp is closing a socket. `flow` is the value that was passed to `registered` for that socket.
-    package mutating func unregistered(
+    /// Records that libslirp is closing a socket. `flow` is the value that was passed to `handleSocketOpened` for that socket.
+    package mutating func handleSocketClosed(
         _ flow: StackFlow?, at now: MonotonicTime, effects: inout [Effect]
     ) {
         socketCount = max(0, socketCount - 1)
         // Ignore UDP sockets: each serves all destinations of its source port, and UDP flows close by idle timeout.
         guard let flow, flow.flowProtocol == .tcp else { return }
-        let end: EgressReport.End = exchangesEnds ? outcome(of: flow) : .finished
+        let end: EgressReport.CloseCause = exchangesEnds ? outcome(of: flow) : .finished
         if let connection = connections.removeValue(forKey: flow), end == .reset {
             effects.append(.report(.ended(connection.id, isClean: false)))
         }
@@ -326,7 +326,8 @@ package struct StackGate: Sendable {
     }
 
     /// Closes a flow for which libslirp received the first segment but opened no socket.
-    package mutating func failed(_ flow: StackFlow, at now: MonotonicTime, effects: inout [Effect]) {
+    package mutating func handleOpenFailure(_ flow: StackFlow, at now: MonotonicTime, effects: inout [Effect])
+    {
         endEgress(flow, .finished, at: now, effects: &effects)
     }
 
@@ -345,11 +346,11 @@ package struct StackGate: Sendable {
 
     package mutating func tick(at now: MonotonicTime, effects: inout [Effect]) {
         tickedAt = now
-        reportLate(effects: &effects)
-        expireHeld(at: now, effects: &effects)
+        flushDeferredReports(effects: &effects)
+        expireHeldConnections(at: now, effects: &effects)
         openings = openings.filter { now < $0.value.deadline }
         expireAssociations(at: now, effects: &effects)
-        for report in refusals.due(at: now) { effects.append(.report(.egress(report))) }
+        for report in refusals.takeDueReports(at: now) { effects.append(.report(.egress(report))) }
         guard counters != countersReported.counters,
             now - countersReported.at >= StackGate.countersInterval
         else { return }

@@ -76,21 +76,22 @@ extension StackReport {
         case Kind.settled: self = .settled
         case Kind.backlog: self = .backlog(connections: try reader.uint32(), bytes: try reader.uint32())
         case Kind.ended:
-            let id = StackQuestionID(number: try reader.uint64())
+            let id = StackConnectionID(number: try reader.uint64())
             let isClean: UInt8 = try reader.uint8()
-            guard isClean <= 1 else { throw reader.flaw }
+            guard isClean <= 1 else { throw reader.malformedError }
             self = .ended(id, isClean: isClean == 1)
-        case Kind.question: self = .question(StackQuestionID(number: try reader.uint64()), try reader.tuple())
-        case Kind.flow: self = .flow(StackQuestionID(number: try reader.uint64()), try reader.tuple())
-        case Kind.datagram: self = .datagram(try reader.tuple(), try reader.data())
+        case Kind.question:
+            self = .question(StackConnectionID(number: try reader.uint64()), try reader.tuple())
+        case Kind.flow: self = .flow(StackConnectionID(number: try reader.uint64()), try reader.tuple())
+        case Kind.datagram: self = .datagram(try reader.tuple(), try reader.readPayload())
         case Kind.egress: self = .egress(try EgressReport(&reader))
         case Kind.counters:
             var counters = StackCounters()
             for field in StackCounters.fields { counters[keyPath: field] = try reader.uint64() }
             self = .counters(counters)
-        default: throw reader.flaw
+        default: throw reader.malformedError
         }
-        try reader.end()
+        try reader.expectEnd()
     }
 }
 
@@ -137,20 +138,20 @@ extension StackCommand {
         var reader = try StackReader(bytes)
         switch reader.kind {
         case Kind.answer:
-            let id = StackQuestionID(number: try reader.uint64())
-            guard let answer = StackAnswer(rawValue: try reader.uint8()) else { throw reader.flaw }
+            let id = StackConnectionID(number: try reader.uint64())
+            guard let answer = StackAnswer(rawValue: try reader.uint8()) else { throw reader.malformedError }
             self = .answer(id, answer)
         case Kind.serve: self = .serve(try reader.endpoint())
         case Kind.withdraw: self = .withdraw(try reader.endpoint())
-        case Kind.datagram: self = .datagram(try reader.tuple(), try reader.data())
+        case Kind.datagram: self = .datagram(try reader.tuple(), try reader.readPayload())
         case Kind.unreachable: self = .unreachable(try reader.tuple())
         case Kind.reset: self = .reset(try reader.tuple())
         case Kind.allow:
             self = .allow(
-                try reader.endpoint(), try reader.flowProtocol(), until: try reader.until())
+                try reader.endpoint(), try reader.flowProtocol(), until: try reader.readExpiry())
         case Kind.revoke: self = .revoke(try reader.endpoint(), try reader.flowProtocol())
         case Kind.allowRange:
-            self = .allowRange(try reader.range(), until: try reader.until())
+            self = .allowRange(try reader.range(), until: try reader.readExpiry())
         case Kind.revokeRange: self = .revokeRange(try reader.range())
         case Kind.resetAfterData: self = .resetAfterData(try reader.tuple())
         case Kind.finish: self = .finish(try reader.tuple())
@@ -158,9 +159,9 @@ extension StackCommand {
         case Kind.abandon: self = .abandon
         case Kind.settle: self = .settle
         case Kind.disown: self = .disown(try reader.tuple())
-        default: throw reader.flaw
+        default: throw reader.malformedError
         }
-        try reader.end()
+        try reader.expectEnd()
     }
 }
 
@@ -185,14 +186,14 @@ extension EgressReport {
         switch try reader.uint8() {
         case Kind.opened: event = .opened
         case Kind.refused:
-            guard let refusal = Refusal(rawValue: try reader.uint8()) else { throw reader.flaw }
+            guard let refusal = Refusal(rawValue: try reader.uint8()) else { throw reader.malformedError }
             event = .refused(refusal, attempts: try reader.uint32())
         case Kind.closed:
-            guard let end = End(rawValue: try reader.uint8()) else { throw reader.flaw }
+            guard let end = CloseCause(rawValue: try reader.uint8()) else { throw reader.malformedError }
             event = .closed(
                 end, sent: try reader.uint64(), received: try reader.uint64(),
                 milliseconds: try reader.uint64())
-        default: throw reader.flaw
+        default: throw reader.malformedError
         }
     }
 }
@@ -270,12 +271,18 @@ private struct StackReader {
         self.bytes = bytes
     }
 
-    var flaw: StackMessageError { .malformed(kind: kind) }
+    var malformedError: StackMessageError { .malformed(kind: kind) }
 
-    mutating func uint8() throws(StackMessageError) -> UInt8 { UInt8(truncatingIfNeeded: try number(1)) }
-    mutating func uint16() throws(StackMessageError) -> UInt16 { UInt16(truncatingIfNeeded: try number(2)) }
-    mutating func uint32() throws(StackMessageError) -> UInt32 { UInt32(truncatingIfNeeded: try number(4)) }
-    mutating func uint64() throws(StackMessageError) -> UInt64 { try number(8) }
+    mutating func uint8() throws(StackMessageError) -> UInt8 {
+        UInt8(truncatingIfNeeded: try readBigEndian(1))
+    }
+    mutating func uint16() throws(StackMessageError) -> UInt16 {
+        UInt16(truncatingIfNeeded: try readBigEndian(2))
+    }
+    mutating func uint32() throws(StackMessageError) -> UInt32 {
+        UInt32(truncatingIfNeeded: try readBigEndian(4))
+    }
+    mutating func uint64() throws(StackMessageError) -> UInt64 { try readBigEndian(8) }
 
     mutating func endpoint() throws(StackMessageError) -> IPv4Endpoint {
         IPv4Endpoint(IPv4Address(number: try uint32()), try uint16())
@@ -286,11 +293,11 @@ private struct StackReader {
     }
 
     mutating func flowProtocol() throws(StackMessageError) -> FlowProtocol {
-        guard let flowProtocol = FlowProtocol(rawValue: try uint8()) else { throw flaw }
+        guard let flowProtocol = FlowProtocol(rawValue: try uint8()) else { throw malformedError }
         return flowProtocol
     }
 
-    mutating func until() throws(StackMessageError) -> MonotonicTime? {
+    mutating func readExpiry() throws(StackMessageError) -> MonotonicTime? {
         let number = try uint64()
         return number == .max ? nil : MonotonicTime(nanoseconds: number)
     }
@@ -302,28 +309,28 @@ private struct StackReader {
         let first = try uint16()
         let last = try uint16()
         let network = IPNetwork(IPAddress(v4: address), length)
-        guard first <= last, length <= 32, network.start == network.address else { throw flaw }
+        guard first <= last, length <= 32, network.start == network.address else { throw malformedError }
         switch (kind, address, length) {
         case (1, _, _): return EgressRange(.network(network), first...last)
         case (2, 0, 0): return EgressRange(.lan, first...last)
         case (3, 0, 0): return EgressRange(.outside, first...last)
-        default: throw flaw
+        default: throw malformedError
         }
     }
 
     /// Reads the rest of the message as a datagram's payload.
-    mutating func data() throws(StackMessageError) -> [UInt8] {
+    mutating func readPayload() throws(StackMessageError) -> [UInt8] {
         defer { offset = bytes.endIndex }
-        guard bytes.endIndex - offset <= Limits.datagramBytesMaximum else { throw flaw }
+        guard bytes.endIndex - offset <= Limits.datagramBytesMaximum else { throw malformedError }
         return Array(bytes[offset...])
     }
 
-    func end() throws(StackMessageError) {
-        guard offset == bytes.endIndex else { throw flaw }
+    func expectEnd() throws(StackMessageError) {
+        guard offset == bytes.endIndex else { throw malformedError }
     }
 
-    private mutating func number(_ count: Int) throws(StackMessageError) -> UInt64 {
-        guard bytes.endIndex - offset >= count else { throw flaw }
+    private mutating func readBigEndian(_ count: Int) throws(StackMessageError) -> UInt64 {
+        guard bytes.endIndex - offset >= count else { throw malformedError }
         defer { offset += count }
         return bytes[offset..<offset + count].reduce(0) { $0 << 8 | UInt64($1) }
     }

@@ -12,7 +12,7 @@ import Primitives
 import Workloads
 
 /// Identifies a connection for which the stack requests the sidecar's decision. A stack process never reuses an ID.
-package struct StackQuestionID: Hashable, Sendable {
+package struct StackConnectionID: Hashable, Sendable {
     package let number: UInt64
     package init(number: UInt64) { self.number = number }
 }
@@ -22,9 +22,9 @@ package enum StackReport: Hashable, Sendable {
     /// The stack has entered its sandbox and has started to read frames.
     case ready
     /// The workload is opening a connection to a virtual address. The stack holds the SYN until the sidecar answers.
-    case question(StackQuestionID, FourTuple)
+    case question(StackConnectionID, FourTuple)
     /// The connection is open. Its socket descriptor is attached to the message.
-    case flow(StackQuestionID, FourTuple)
+    case flow(StackConnectionID, FourTuple)
     /// The workload sent a datagram to a virtual address.
     case datagram(FourTuple, [UInt8])
     case egress(EgressReport)
@@ -35,12 +35,12 @@ package enum StackReport: Hashable, Sendable {
     case backlog(connections: UInt32, bytes: UInt32)
     /// The workload closed the connection: with a FIN after the bytes in its socket if `isClean`, and otherwise with a reset.
     /// Sent only after `exchangeEnds`.
-    case ended(StackQuestionID, isClean: Bool)
+    case ended(StackConnectionID, isClean: Bool)
 }
 
 /// A message from the sidecar to the user-space stack.
 package enum StackCommand: Hashable, Sendable {
-    case answer(StackQuestionID, StackAnswer)
+    case answer(StackConnectionID, StackAnswer)
     /// Admit connections to this virtual address without asking the sidecar, until `withdraw`.
     case serve(IPv4Endpoint)
     case withdraw(IPv4Endpoint)
@@ -86,7 +86,7 @@ package struct EgressReport: Hashable, Sendable {
         case opened
         /// The flow was refused. `attempts` counts the identical attempts since the last such report.
         case refused(Refusal, attempts: UInt32)
-        case closed(End, sent: UInt64, received: UInt64, milliseconds: UInt64)
+        case closed(CloseCause, sent: UInt64, received: UInt64, milliseconds: UInt64)
     }
 
     package enum Refusal: UInt8, Hashable, Sendable, CaseIterable {
@@ -98,7 +98,7 @@ package struct EgressReport: Hashable, Sendable {
         case limit = 3
     }
 
-    package enum End: UInt8, Hashable, Sendable, CaseIterable {
+    package enum CloseCause: UInt8, Hashable, Sendable, CaseIterable {
         case finished = 1
         /// The flow's permission was revoked.
         case revoked = 2

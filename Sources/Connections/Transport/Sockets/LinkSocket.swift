@@ -72,15 +72,15 @@ final class LinkSocket: SocketHandler {
     static let retransmissionMaximum: Int32 = 44
 
     /// Starts watching the socket for input.
-    func begin() {
-        if !events.watchAll(SocketEvents.input, of: descriptor, for: self) {
+    func startWatching() {
+        if !events.watchLevelTriggered(SocketEvents.input, of: descriptor, for: self) {
             close("cannot poll the socket: \(SystemError("epoll_ctl"))")
         }
     }
 
     var remoteEndpoint: Endpoint? { descriptor < 0 ? nil : Socket.peerEndpoint(of: descriptor) }
 
-    func ready(_ events: UInt32) {
+    func handleEvents(_ events: UInt32) {
         guard descriptor >= 0 else { return }
         if events & SocketEvents.output != 0, awaitsRoom { flush() }
         // Read on hang-ups and errors too, so that they are detected after the bytes that preceded them.
@@ -100,19 +100,19 @@ final class LinkSocket: SocketHandler {
     // MARK: Descriptors
 
     /// Queues a duplicate of the descriptor `other`, to be sent to the peer no later than the next bytes written.
-    func lend(_ other: Int32) {
+    func queueDescriptor(_ other: Int32) {
         let copy = fcntl(other, F_DUPFD_CLOEXEC, 0)
         guard copy >= 0 else { return close("\(SystemError("cannot pass on a workload's connection"))") }
         lent.append(copy)
     }
 
     /// Takes the descriptor that arrived first.
-    func borrow() -> Int32? { borrowed.isEmpty ? nil : borrowed.removeFirst() }
+    func takeReceivedDescriptor() -> Int32? { borrowed.isEmpty ? nil : borrowed.removeFirst() }
 
     /// Sends the queued descriptors, each batch with at least one byte.
     ///
     /// - Returns: the number of bytes sent, or -1 if the connection has failed.
-    private func sendLent() -> Int {
+    private func sendQueuedDescriptors() -> Int {
         var total = 0
         while !lent.isEmpty, let first = unsent.first {
             let some = Array(lent.prefix(Int(MESH_DESCRIPTORS_MAXIMUM)))
@@ -123,7 +123,7 @@ final class LinkSocket: SocketHandler {
             guard sent > 0 else {
                 // ETOOMANYREFS means that this user's processes have too many descriptors in flight, so retry shortly.
                 if sent < 0, errno == ETOOMANYREFS {
-                    rest()
+                    pauseSending()
                     return total
                 }
                 return sent == 0 || errno == EAGAIN ? total : -1
@@ -137,9 +137,9 @@ final class LinkSocket: SocketHandler {
         return total
     }
 
-    private func rest() {
+    private func pauseSending() {
         isResting = true
-        events.later(.milliseconds(10)) { [self] in
+        events.schedule(.milliseconds(10)) { [self] in
             isResting = false
             if descriptor >= 0 { flush() }
         }
@@ -158,13 +158,13 @@ final class LinkSocket: SocketHandler {
         let isBehindOthers: Bool = awaitsRoom && !unsent.isEmpty
         unsent.append(bytes)
         unsentByteCount += bytes.readableBytes
-        if isBehindOthers { tellRoom() } else { flush() }
+        if isBehindOthers { updateWritability() } else { flush() }
     }
 
     /// Writes the buffered bytes. Whatever the kernel doesn't accept now is sent when the socket becomes writable.
     private func flush() {
-        guard !isResting else { return tellRoom() }
-        var count = lent.isEmpty ? 0 : sendLent()
+        guard !isResting else { return updateWritability() }
+        var count = lent.isEmpty ? 0 : sendQueuedDescriptors()
         if lent.isEmpty, !unsent.isEmpty, count >= 0 {
             let more = SocketEvents.send(&unsent, to: descriptor, isLast: false)
             count = more < 0 ? more : count + more
@@ -181,14 +181,14 @@ final class LinkSocket: SocketHandler {
         if hadTurnQueued, !hasTurnQueued { user?.socketHasRoom() }
         if awaitsRoom != ((!unsent.isEmpty || hasTurnQueued) && !isResting) {
             awaitsRoom.toggle()
-            events.change(
+            events.changeEvents(
                 descriptor, to: awaitsRoom ? SocketEvents.input | SocketEvents.output : SocketEvents.input)
         }
         if unsent.isEmpty, isFinished { shutdown(descriptor, Int32(SHUT_WR)) }
-        tellRoom()
+        updateWritability()
     }
 
-    private func tellRoom() {
+    private func updateWritability() {
         if hasRoom {
             hasRoom = unsentByteCount < PeerLink.outputBytesMaximum
         } else if unsentByteCount <= PeerLink.outputBytesLow {
@@ -200,7 +200,7 @@ final class LinkSocket: SocketHandler {
     // MARK: Closing
 
     /// Shuts down the sending direction after the buffered bytes have been sent.
-    func finish() {
+    func shutDownWriting() {
         guard !isFinished, descriptor >= 0 else { return }
         isFinished = true
         if unsent.isEmpty { shutdown(descriptor, Int32(SHUT_WR)) }
@@ -209,7 +209,7 @@ final class LinkSocket: SocketHandler {
     /// Closes the socket immediately, and drops any unsent bytes.
     func close(_ why: String = "closed locally") {
         guard descriptor >= 0 else { return }
-        events.forget(descriptor)
+        events.removeHandler(descriptor)
         Glibc.close(descriptor)
         descriptor = -1
         unsent = []

@@ -45,7 +45,7 @@ extension Socket {
 
     /// Connects to a Unix socket, blocking while the listener's backlog is full. Returns a non-blocking socket, or nil with
     /// `errno` set.
-    package static func connectInTurn(to path: String) -> Int32? {
+    package static func connectWaitingForBacklog(to path: String) -> Int32? {
         guard let socket = connected(to: path, isBlocking: true) else { return nil }
         guard fcntl(socket, F_SETFL, O_NONBLOCK) == 0 else {
             close(socket)
@@ -57,13 +57,13 @@ extension Socket {
     /// Sends a duplicate of `socket`, with one byte, over the Unix socket `channel`.
     ///
     /// - Returns: false if the receiver has closed its end or isn't reading.
-    package static func give(_ socket: Int32, over channel: Int32) -> Bool {
+    package static func sendDescriptor(_ socket: Int32, over channel: Int32) -> Bool {
         var byte: UInt8 = 0
         return mesh_send(channel, &byte, 1, [socket], 1) == 1
     }
 
     /// Peeks at the first handshake message on a connected socket, without consuming it. Returns nil if it is incomplete or malformed.
-    package static func firstFlight(on socket: Int32) -> FirstFlight? {
+    package static func peekFirstFlight(on socket: Int32) -> FirstFlight? {
         var bytes = [UInt8](repeating: 0, count: FirstFlightGate.byteCount)
         let count = recv(socket, &bytes, bytes.count, Int32(MSG_PEEK))
         guard count > 0, let length = try? bytes.withBytes({ try FirstFlight.byteCount($0) }), length <= count
@@ -72,7 +72,7 @@ extension Socket {
     }
 
     /// Consumes the preamble that a peer sends when it connects in response to a callback request. The handshake follows the preamble.
-    package static func takeCalledFlight(from socket: Int32) -> Bool {
+    package static func consumeCallbackPreamble(from socket: Int32) -> Bool {
         var bytes = [UInt8](repeating: 0, count: Preamble.byteCount + Preamble.tagByteCount)
         return recv(socket, &bytes, bytes.count, 0) == bytes.count
     }

@@ -12,7 +12,7 @@ package protocol SocketHandler: AnyObject {
     ///
     /// The event may be meant for an earlier socket with the same descriptor number, so treat `events` as a hint and check the
     /// socket itself.
-    func ready(_ events: UInt32)
+    func handleEvents(_ events: UInt32)
 }
 
 /// Dispatches socket events from the event loop's own epoll instance (`loop.c`). Must be used on that event loop.
@@ -51,13 +51,13 @@ package final class SocketEvents {
         let joined = mesh_loop_listen(
             { context, ready, count in
                 Unmanaged<SocketEvents>.fromOpaque(context!).takeUnretainedValue()
-                    .tell(UnsafeBufferPointer(start: ready, count: Int(count)))
+                    .dispatch(UnsafeBufferPointer(start: ready, count: Int(count)))
             }, context)
         guard joined == 0 else { throw SystemError("sockets on this event loop") }
     }
 
     /// Stops dispatching events. Must be called on the event loop.
-    package func end() {
+    package func stopDispatching() {
         _ = mesh_loop_listen(nil, nil)
         users = []
     }
@@ -69,59 +69,60 @@ package final class SocketEvents {
     ///
     /// - Returns: false if the kernel refuses the registration.
     package func watch(_ socket: Int32, for user: any SocketHandler, room: Bool = false) -> Bool {
-        keep(user, socket)
+        setHandler(user, socket)
         let events = SocketEvents.input | SocketEvents.edge | (room ? SocketEvents.output : 0)
         return mesh_loop_want(socket, events, 0) == 0
     }
 
     /// Re-arms a socket, so that its current state is reported again after the other ready sockets. `room` sets whether
     /// writability is reported from now on.
-    package func watchAgain(_ socket: Int32, room: Bool) {
+    package func rearm(_ socket: Int32, room: Bool) {
         let events = SocketEvents.input | SocketEvents.edge | (room ? SocketEvents.output : 0)
         _ = mesh_loop_want(socket, events, 1)
     }
 
     /// Watches a socket level-triggered, so that `events` are reported for as long as they hold.
-    package func watchAll(_ events: UInt32, of socket: Int32, for user: any SocketHandler) -> Bool {
-        keep(user, socket)
+    package func watchLevelTriggered(_ events: UInt32, of socket: Int32, for user: any SocketHandler) -> Bool
+    {
+        setHandler(user, socket)
         return mesh_loop_want(socket, events, 0) == 0
     }
 
     /// Changes the level-triggered events of a socket that is already being watched.
-    package func change(_ socket: Int32, to events: UInt32) { _ = mesh_loop_want(socket, events, 1) }
+    package func changeEvents(_ socket: Int32, to events: UInt32) { _ = mesh_loop_want(socket, events, 1) }
 
     /// Reports once that the descriptor is readable. Call this method again for each further event.
     package func watchOnce(_ descriptor: Int32, for user: any SocketHandler) {
-        keep(user, descriptor)
+        setHandler(user, descriptor)
         let events = SocketEvents.input | SocketEvents.oneShot
         if mesh_loop_want(descriptor, events, 1) != 0 { _ = mesh_loop_want(descriptor, events, 0) }
     }
 
     /// Stops watching a descriptor that remains open.
     package func unwatch(_ descriptor: Int32) {
-        forget(descriptor)
+        removeHandler(descriptor)
         _ = mesh_loop_want(descriptor, 0, 1)
     }
 
     /// Removes the handler of a socket that is about to be closed. Closing the socket removes it from epoll.
-    package func forget(_ socket: Int32) {
+    package func removeHandler(_ socket: Int32) {
         if Int(socket) < users.count { users[Int(socket)] = nil }
     }
 
-    private func keep(_ user: any SocketHandler, _ socket: Int32) {
+    private func setHandler(_ user: any SocketHandler, _ socket: Int32) {
         while users.count <= Int(socket) { users.append(nil) }
         users[Int(socket)] = user
     }
 
     /// Dispatches the kernel's pending events, mainly new connections, without waiting for the next event loop iteration.
-    package func catchUp() {
+    package func dispatchPendingEvents() {
         var batches = 0
         while batches < SocketEvents.batchesAtOnce, mesh_loop_catch_up() > 0 { batches += 1 }
     }
 
     private static let batchesAtOnce = 128
 
-    private func tell(_ ready: UnsafeBufferPointer<mesh_readiness>) {
+    private func dispatch(_ ready: UnsafeBufferPointer<mesh_readiness>) {
         let isFirst = !isTelling
         isTelling = true
         if isFirst {
@@ -131,17 +132,17 @@ package final class SocketEvents {
         }
         for one in ready {
             let descriptor = Int(one.descriptor)
-            if descriptor < users.count, let user = users[descriptor] { user.ready(one.events) }
+            if descriptor < users.count, let user = users[descriptor] { user.handleEvents(one.events) }
         }
         guard isFirst else { return }
         isTelling = false
-        endTurns()
+        runEndOfTurnHandlers()
         if polling.endTurn(at: .current(), sockets: ready.count, bytesRead: bytesReadInTurn) {
             mesh_loop_poll_next(BusyPolling.duration.nanoseconds)
         }
     }
 
-    private func endTurns() {
+    private func runEndOfTurnHandlers() {
         guard !atEnd.isEmpty else { return }
         // Take the current list first, so that work requested by these handlers waits for the next event loop iteration and
         // doesn't starve others.
@@ -151,22 +152,22 @@ package final class SocketEvents {
     }
 
     /// Calls `endTurn` once all current events have been dispatched.
-    package func atTurnsEnd(_ user: any TurnHandler) {
+    package func scheduleAtEndOfTurn(_ user: any TurnHandler) {
         if isTelling { return atEnd.append(user) }
         eventLoop.assumeIsolated().execute { user.endTurn() }
     }
 
-    package func later(_ delay: TimeAmount, _ body: @escaping () -> Void) {
+    package func schedule(_ delay: TimeAmount, _ body: @escaping () -> Void) {
         eventLoop.assumeIsolated().scheduleTask(in: delay, body)
     }
 
-    package func later(after pause: MonotonicTime.Duration, _ body: @escaping () -> Void) {
-        later(.nanoseconds(Int64(clamping: pause.nanoseconds)), body)
+    package func schedule(after pause: MonotonicTime.Duration, _ body: @escaping () -> Void) {
+        schedule(.nanoseconds(Int64(clamping: pause.nanoseconds)), body)
     }
 
     // MARK: Reading
 
-    /// The maximum size of one read. It grows while reads fill the buffer, and `trim` resets it.
+    /// The maximum size of one read. It grows while reads fill the buffer, and `freeBuffers` resets it.
     private var readBytes = SocketEvents.readBytesLeast
     private var buffer = ByteBuffer()
 
@@ -176,7 +177,7 @@ package final class SocketEvents {
     /// chunks of a bulk stream.
     package static let turnBytes = readBytesMost
 
-    package enum Input {
+    package enum ReadResult {
         /// Bytes were read. `isAll` is true if the read was short, because the socket had no more bytes or an urgent byte follows.
         case bytes(ByteBuffer, isAll: Bool)
         case nothing
@@ -185,12 +186,12 @@ package final class SocketEvents {
     }
 
     /// Reads from a socket into the shared buffer, whose storage is reused for the next read unless the caller still holds it.
-    package func read(_ socket: Int32, atMost most: Int = .max) -> Input {
+    package func read(_ socket: Int32, atMost most: Int = .max) -> ReadResult {
         read(atMost: most) { room in recv(socket, room.baseAddress, room.count, Int32(MSG_DONTWAIT)) }
     }
 
     /// Reads from a non-blocking Unix socket, and appends any received descriptors to `descriptors`.
-    func read(_ socket: Int32, taking descriptors: inout [Int32]) -> Input {
+    func read(_ socket: Int32, taking descriptors: inout [Int32]) -> ReadResult {
         read { room in
             withUnsafeTemporaryAllocation(of: Int32.self, capacity: Int(MESH_DESCRIPTORS_MAXIMUM)) { found in
                 var count = 0
@@ -203,7 +204,9 @@ package final class SocketEvents {
         }
     }
 
-    private func read(atMost most: Int = .max, _ receive: (UnsafeMutableRawBufferPointer) -> Int) -> Input {
+    private func read(atMost most: Int = .max, _ receive: (UnsafeMutableRawBufferPointer) -> Int)
+        -> ReadResult
+    {
         let limit = min(readBytes, most)
         buffer.clear(minimumCapacity: readBytes)
         var failure: Int32 = 0
@@ -241,7 +244,7 @@ package final class SocketEvents {
     deinit { kept?.deallocate() }
 
     /// Frees the read and scratch buffers.
-    package func trim() {
+    package func freeBuffers() {
         kept?.deallocate()
         kept = nil
         buffer = ByteBuffer()

@@ -21,9 +21,9 @@ package struct SocketPace {
     package mutating func adjust(_ socket: Int32) {
         let now = MonotonicTime.current()
         var path = mesh_path()
-        guard pace.isDue(at: now), mesh_read_path(socket, &path) == 0 else { return }
+        guard pace.isReadingDue(at: now), mesh_read_path(socket, &path) == 0 else { return }
         let former: LinkPace = pace
-        pace.take(
+        pace.update(
             LinkPace.Reading(
                 windowBytes: path.window,
                 roundTrip: MonotonicTime.Duration(nanoseconds: UInt64(path.round_trip) * 1_000),

@@ -95,7 +95,7 @@ struct IssuedPolicyHead {
             saved = newest
         }
         revocations = [:]
-        for document in policies.standing.map(\.document) where document.mode == .enforce {
+        for document in policies.validPolicies.map(\.document) where document.mode == .enforce {
             for revocation in document.revocations { revocations[revocation.subject] = revocation }
         }
     }

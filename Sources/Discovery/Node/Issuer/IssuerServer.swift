@@ -104,7 +104,7 @@ final class IssuerServer: ServerConnectionDelegate {
             connection.send(answer(grant, from: connection))
             return
         }
-        if let order = HostOrder(canonical: frame) {
+        if let order = HostAdminRequest(canonical: frame) {
             let now = Now.current()
             let reply = hosts.answer(
                 order, userID: connection.peer.userID,

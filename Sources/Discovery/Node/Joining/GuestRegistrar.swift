@@ -27,7 +27,8 @@ struct GuestRegistrar {
     ) throws {
         var register: GuestRegister = try GuestRegistrar.read(paths)
         register.cancel(where: revokes)
-        try register.invite(proofHash, toRun: names, for: life, bundle: signer.domain.bundle.encoded, at: now)
+        try register.addToken(
+            proofHash, toRun: names, for: life, bundle: signer.domain.bundle.encoded, at: now)
         // Sign a trial certificate, so that names that don't fit are refused now instead of at each guest's start.
         let longest = TrustRequest(
             host: String(repeating: "a", count: Limits.nameBytesMaximum),

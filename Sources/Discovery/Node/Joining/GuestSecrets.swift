@@ -26,7 +26,7 @@ struct GuestSecrets {
     }
 
     private mutating func use(_ secrets: [InvitationSecret]) {
-        all = Dictionary(secrets.map { ($0.place, $0) }) { $1 }
+        all = Dictionary(secrets.map { ($0.opaqueDomainID, $0) }) { $1 }
     }
 
     private func read() throws(FileError) -> [InvitationSecret] {

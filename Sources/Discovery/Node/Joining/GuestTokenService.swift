@@ -19,7 +19,7 @@ import Workloads
 final class GuestTokenService {
     private struct Question {
         var managers: Set<TopicTable.Neighbour>
-        let reply: (HostReply?) -> Void
+        let reply: (HostAdminReply?) -> Void
     }
 
     /// The secrets of the guests' join sessions, keyed by the opaque ID that identifies each in a first handshake message.
@@ -64,7 +64,7 @@ final class GuestTokenService {
     func share(_ secret: InvitationSecret, addresses: [JoinToken.Address]) {
         let announced: Set<JoinToken.Address> = Set(
             (node.delegate.hosts.flatMap(\.endpoints) + node.presence.endpoints).map { .endpoint($0) })
-        let order: HostOrder = .shareGuestToken(
+        let order: HostAdminRequest = .shareGuestToken(
             tokenID: secret.tokenID, verifier: secret.guestKey.publicKey,
             addresses: addresses.map { .init($0, isOfHost: announced.contains($0)) })
         node.ask(order) { [self] reply in
@@ -92,7 +92,7 @@ final class GuestTokenService {
     private func updateSecrets() {
         let secrets: [InvitationSecret] =
             store?.records.map { InvitationSecret(sessionOf: $0.verifier) } ?? []
-        sessionSecrets = Dictionary(secrets.map { ($0.place, $0) }) { $1 }
+        sessionSecrets = Dictionary(secrets.map { ($0.opaqueDomainID, $0) }) { $1 }
         node.changeKeys()
     }
 
@@ -136,13 +136,13 @@ final class GuestTokenService {
         guard let store else { return }
         switch message {
         case .certify(let number, let id, let request):
-            func reply(_ reply: HostReply?) {
+            func reply(_ reply: HostAdminReply?) {
                 send(.certified(number: number, reply: (reply ?? .done).encoded()), to: neighbour)
             }
             guard let token = store.record(id) else { return reply(nil) }
             node.ask(.certifyGuest(token: token.encoded, request: request), reply)
         case .certified(let number, let reply):
-            answered(number, try? HostReply(canonical: reply), by: neighbour)
+            answered(number, try? HostAdminReply(canonical: reply), by: neighbour)
         case .offer, .fetch, .part:
             switch exchange.receive(message, from: neighbour, store) {
             case .reply(let messages): for message in messages { send(message, to: neighbour) }
@@ -191,7 +191,7 @@ final class GuestTokenService {
         return found.first { $0.isVerified(by: bundle) } ?? found.first
     }
 
-    private func answer(from reply: HostReply?, _ token: SharedGuestToken) -> GuestAnswer {
+    private func answer(from reply: HostAdminReply?, _ token: SharedGuestToken) -> GuestAnswer {
         if case .refused(let reason)? = reply { return GuestAnswer(.refused(reason)) }
         guard case .certificate(let bytes)? = reply, let issuer = try? Certificate(canonical: bytes),
             let first = try? TrustBundle(canonical: token.terms.bundle), let key = node.discoveryKey,
@@ -203,7 +203,7 @@ final class GuestTokenService {
     }
 
     private func certify(
-        _ request: GuestRequest, by token: SharedGuestToken, then reply: @escaping (HostReply?) -> Void
+        _ request: GuestRequest, by token: SharedGuestToken, then reply: @escaping (HostAdminReply?) -> Void
     ) {
         node.ask(.certifyGuest(token: token.encoded, request: request.encoded)) { [self] own in
             if case .certificate? = own { return reply(own) }
@@ -222,7 +222,7 @@ final class GuestTokenService {
         }
     }
 
-    private func answered(_ number: UInt64, _ reply: HostReply?, by manager: TopicTable.Neighbour) {
+    private func answered(_ number: UInt64, _ reply: HostAdminReply?, by manager: TopicTable.Neighbour) {
         guard questions[number]?.managers.remove(manager) != nil else { return }
         let isCertificate: Bool = if case .certificate? = reply { true } else { false }
         if isCertificate || questions[number]?.managers.isEmpty == true {

@@ -33,9 +33,9 @@ struct HostRegistrar {
     ///   - userID: the user ID of the requesting process, as reported by the kernel.
     ///   - revokes: returns whether the current policy revokes the key with this ID.
     mutating func answer(
-        _ order: HostOrder, userID: UInt32, domain: () throws(FileError) -> IssuerDomain,
+        _ order: HostAdminRequest, userID: UInt32, domain: () throws(FileError) -> IssuerDomain,
         revokes: ([UInt8]) -> Bool, at now: Now
-    ) -> HostReply {
+    ) -> HostAdminReply {
         guard userID == geteuid() || userID == 0 else {
             return .refused(
                 "user \(userID) may not manage hosts through this issuer; run the"
@@ -49,8 +49,8 @@ struct HostRegistrar {
     }
 
     private mutating func answer(
-        _ order: HostOrder, _ domain: IssuerDomain, _ revokes: ([UInt8]) -> Bool, at now: Now
-    ) throws -> HostReply {
+        _ order: HostAdminRequest, _ domain: IssuerDomain, _ revokes: ([UInt8]) -> Bool, at now: Now
+    ) throws -> HostAdminReply {
         switch order {
         case .renewal: return renewal(of: domain, at: now.wall)
         case .operating: return try operating(domain, revokes, isUrgent: false, at: now)
@@ -97,8 +97,8 @@ struct HostRegistrar {
     }
 
     private mutating func manage(
-        _ order: HostOrder, _ signer: HostSigner, _ revokes: ([UInt8]) -> Bool, at now: Now
-    ) throws -> HostReply {
+        _ order: HostAdminRequest, _ signer: HostSigner, _ revokes: ([UInt8]) -> Bool, at now: Now
+    ) throws -> HostAdminReply {
         let domain = signer.domain
         var register = try register ?? read(at: now)
         defer { self.register = register }
@@ -114,10 +114,10 @@ struct HostRegistrar {
             try guests.invite(proof, toRun: names, for: life, revokes: revokes, at: now.wall)
         case .cancelGuests(let id): try guests.cancel(id)
         case .endInvitations:
-            register.endInvitations(at: now.monotonic)
+            register.expireAllInvitations(at: now.monotonic)
             try save(invitationsOf: register, at: now)
         case .admit(let proof, let spec):
-            if let refusal = JoinRefusal.ofClock(spec.time, at: now.wall) { throw refusal }
+            if let refusal = JoinRefusal.forClockSkew(spec.time, at: now.wall) { throw refusal }
             let request = try TrustRequest(canonical: spec.request)
             if !register.hasInvitation(proof),
                 let answer = try guests.admit(request, by: proof, revokes: revokes)
@@ -178,7 +178,7 @@ struct HostRegistrar {
 
     private mutating func renew(
         _ bytes: [UInt8], shown: Certificate?, _ signer: HostSigner, _ revokes: ([UInt8]) -> Bool, at now: Now
-    ) throws -> HostReply {
+    ) throws -> HostAdminReply {
         let register = try register ?? read(at: now)
         self.register = register
         guard let request = try? PolicyKeyRequest(canonical: bytes) else {
@@ -221,7 +221,7 @@ struct HostRegistrar {
     /// - Parameter isUrgent: whether a manager signs immediately instead of waiting for another one.
     private mutating func operating(
         _ domain: IssuerDomain, _ revokes: ([UInt8]) -> Bool, isUrgent: Bool, at now: Now
-    ) throws -> HostReply {
+    ) throws -> HostAdminReply {
         if domain.rootKey != nil, !isUrgent {
             let register = try register ?? read(at: now)
             self.register = register
@@ -241,7 +241,7 @@ struct HostRegistrar {
 
     /// Returns a renewal request for the issuer certificate once half of its lifetime has passed. A manager that gets no response
     /// renews its own (`IssuerDomain.needsRenewal`).
-    private func renewal(of domain: IssuerDomain, at now: WallTime) -> HostReply {
+    private func renewal(of domain: IssuerDomain, at now: WallTime) -> HostAdminReply {
         let certificate = domain.issuerCertificate
         guard domain.rootKey == nil, !certificate.isGuest,
             domain.bundle.isDueForRenewal(certificate, at: now), let name = certificate.hostName
@@ -278,7 +278,7 @@ struct HostRegistrar {
         }
         do {
             let bytes = try FileBytes.readPrivate(invitationsPath, limit: Limits.hostsFileBytesMaximum)
-            if let bytes { try register.take(invitations: bytes, in: Now.boot, at: now) }
+            if let bytes { try register.load(invitations: bytes, in: Now.boot, at: now) }
         } catch {
             // Continue without the invitations, because join tokens can be recreated and the joined hosts matter more.
             NodeProgram.say(
@@ -295,7 +295,7 @@ struct HostRegistrar {
     }
 
     private func save(invitationsOf register: HostRegister, at now: Now) throws(FileError) {
-        guard let bytes = register.invitations(in: Now.boot, at: now) else {
+        guard let bytes = register.encodedInvitations(in: Now.boot, at: now) else {
             return try FileBytes.remove(invitationsPath)
         }
         try FileBytes.replace(invitationsPath, with: bytes)

@@ -68,7 +68,7 @@ struct HostSigner {
     }
 
     func certificate(ofGuest request: TrustRequest, _ token: GuestRegister.Token) throws -> Certificate {
-        try token.admit(
+        try token.guestCertificateContents(
             request, to: domain.bundle.trustDomain, for: TestDurations.issuerLifetime,
             serial: .random(in: 1...UInt64.max), at: now
         ).signed(by: root)

@@ -7,18 +7,18 @@ import Transport
 
 /// A single request from the node to its issuer. Must be used on one event loop.
 final class IssuerQuery {
-    private let order: HostOrder
+    private let order: HostAdminRequest
     private let eventLoop: any EventLoop
     private var socket: FrameSocket!
     private var timer: Scheduled<Void>?
-    private var completion: ((HostReply?) -> Void)?
+    private var completion: ((HostAdminReply?) -> Void)?
 
     /// Creates a request, which `ask` sends.
     ///
     /// - Parameter completion: called once with the response, or with nil on timeout. Not called after `cancel`.
     init(
-        _ order: HostOrder, to path: String, on eventLoop: any EventLoop,
-        completion: @escaping (HostReply?) -> Void
+        _ order: HostAdminRequest, to path: String, on eventLoop: any EventLoop,
+        completion: @escaping (HostAdminReply?) -> Void
     ) {
         self.order = order
         self.eventLoop = eventLoop
@@ -28,7 +28,7 @@ final class IssuerQuery {
             [unowned self] event in
             switch event {
             case .connected: socket.send(self.order.encoded())
-            case .frame(let body): finish(try? HostReply(canonical: body))
+            case .frame(let body): finish(try? HostAdminReply(canonical: body))
             case .disconnected: break
             }
         }
@@ -45,7 +45,7 @@ final class IssuerQuery {
         socket.close()
     }
 
-    private func finish(_ reply: HostReply?) {
+    private func finish(_ reply: HostAdminReply?) {
         let completion = completion
         cancel()
         completion?(reply)

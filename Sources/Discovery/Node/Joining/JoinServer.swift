@@ -55,9 +55,9 @@ final class JoinServer {
     {
         guard let duration else { return try guestSecrets.add(secret) }
         invitations = invitations.filter { now.monotonic < $0.value.until + Limits.invitationMemory }
-        invitations[secret.place] = Invitation(secret: secret, until: now.monotonic + duration)
+        invitations[secret.opaqueDomainID] = Invitation(secret: secret, until: now.monotonic + duration)
         do throws(FileError) { try save(at: now) } catch {
-            invitations[secret.place] = nil
+            invitations[secret.opaqueDomainID] = nil
             throw error
         }
         logger.info("accepting a join token for \(duration.milliseconds / 1000) s")
@@ -65,7 +65,7 @@ final class JoinServer {
 
     /// Marks an invitation as fully used, and removes its secret from the disk.
     private func useUp(_ secret: InvitationSecret) {
-        invitations[secret.place]?.isUsedUp = true
+        invitations[secret.opaqueDomainID]?.isUsedUp = true
         tidy()
     }
 
@@ -75,8 +75,8 @@ final class JoinServer {
         do {
             let bytes = try FileBytes.readPrivate(file, limit: Limits.hostsFileBytesMaximum, isSecret: true)
             guard let bytes else { return }
-            for saved in try SavedInvitation.list(bytes) {
-                invitations[saved.secret.place] = Invitation(
+            for saved in try SavedInvitation.decodeList(bytes) {
+                invitations[saved.secret.opaqueDomainID] = Invitation(
                     secret: saved.secret, until: saved.end.time(in: Now.boot, at: now))
             }
         } catch { logger.error("earlier join tokens are no longer valid: \(error)") }
@@ -97,7 +97,7 @@ final class JoinServer {
         ) { self.tidy() }
         try Directory.makePrivate(Directory.parent(of: file))
         let saved = open.map {
-            SavedInvitation($0.secret, until: InvitationEnd($0.until, in: Now.boot, at: now))
+            SavedInvitation($0.secret, until: InvitationExpiry($0.until, in: Now.boot, at: now))
         }
         try FileBytes.replace(file, with: SavedInvitation.encoded(saved))
     }

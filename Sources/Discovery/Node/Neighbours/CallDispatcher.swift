@@ -35,7 +35,7 @@ final class CallDispatcher: ServerConnectionDelegate {
     /// The sidecars on this host, keyed by process ID.
     private var callees: [Int32: Callee] = [:]
     /// The processes that are waiting for a callback connection, keyed by the request's number.
-    private var awaiting: [CallNumber: (process: Int32, until: MonotonicTime)] = [:]
+    private var awaiting: [CallbackID: (process: Int32, until: MonotonicTime)] = [:]
     private let eventLoop: any EventLoop
     private let changed: () -> Void
     private var socket: ServerSocket?
@@ -85,7 +85,7 @@ final class CallDispatcher: ServerConnectionDelegate {
     }
 
     /// Records that a process is waiting for the callback connection with this number.
-    func awaits(_ process: Int32, _ number: CallNumber) {
+    func awaits(_ process: Int32, _ number: CallbackID) {
         let now = MonotonicTime.current()
         awaiting = awaiting.filter { now < $0.value.until }
         awaiting[number] = (process, now + Limits.callBackDuration)
@@ -118,7 +118,7 @@ final class CallDispatcher: ServerConnectionDelegate {
     }
 
     /// Passes a callback connection to the sidecar that requested it, or aborts it if there is none.
-    func pass(_ socket: Int32, _ number: CallNumber) {
+    func pass(_ socket: Int32, _ number: CallbackID) {
         let connection = awaiting.removeValue(forKey: number).flatMap { callees[$0.process]?.connection }
         guard let connection, connection.pass(socket) else { return Socket.abort(socket) }
         close(socket)
@@ -146,6 +146,6 @@ final class CallDispatcher: ServerConnectionDelegate {
 extension ServerConnection {
     /// Sends a descriptor to the connected sidecar. Returns false if the sidecar has disconnected or isn't reading.
     fileprivate func pass(_ descriptor: Int32) -> Bool {
-        withSocket { Socket.give(descriptor, over: $0) } ?? false
+        withSocket { Socket.sendDescriptor(descriptor, over: $0) } ?? false
     }
 }

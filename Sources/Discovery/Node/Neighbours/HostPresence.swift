@@ -64,7 +64,8 @@ final class HostPresence {
         let found = listening()
         let reached =
             found.isEmpty
-            ? [] : advertised.isEmpty ? found.flatMap { HostAddresses.reached(at: $0) } : advertised
+            ? []
+            : advertised.isEmpty ? found.flatMap { HostAddresses.reachableEndpoints(at: $0) } : advertised
         let endpoints = Array(reached.filter { !$0.address.isLoopback }.prefix(Limits.hostEndpointsMaximum))
         if endpoints != self.endpoints {
             self.endpoints = endpoints

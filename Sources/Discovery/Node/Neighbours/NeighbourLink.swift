@@ -177,7 +177,7 @@ final class NeighbourLink: ChannelInboundHandler {
                     self.tellsClockAt = now.monotonic + Limits.pingDuration
                     try self.session.send(.clock(now.wall), at: now)
                 }
-                try self.session.passTime(at: now)
+                try self.session.handleTimers(at: now)
             }
         }
     }

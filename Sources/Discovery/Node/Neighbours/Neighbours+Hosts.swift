@@ -102,7 +102,7 @@ extension Neighbours {
     func renewCertificates(at neighbour: TopicTable.Neighbour? = nil) {
         // A guest's launcher renews the certificate with the token.
         guard !isGuest else { return }
-        for order in [HostOrder.renewal, .operating, .offer] {
+        for order in [HostAdminRequest.renewal, .operating, .offer] {
             ask(order) { reply in
                 if order == .operating { self.presence.lookAtKeys() }
                 // If there is no request, reload the trust files, because a manager may have signed the certificate itself.
@@ -141,7 +141,7 @@ extension Neighbours {
         }
     }
 
-    func ask(_ order: HostOrder, _ completion: @escaping (HostReply?) -> Void) {
+    func ask(_ order: HostAdminRequest, _ completion: @escaping (HostAdminReply?) -> Void) {
         questions += 1
         let number = questions
         let question = IssuerQuery(order, to: issuerSocket, on: eventLoop) { reply in

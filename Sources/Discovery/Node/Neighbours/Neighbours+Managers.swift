@@ -95,7 +95,7 @@ extension Neighbours {
         guard statements.contains(where: { $0.kind == .takeover }) else { return [] }
         var roster = roster
         roster.accept(statements)
-        let rule = Takeover(
+        let rule = TakeoverCheck(
             hosts: delegate.hosts, revoked: delegate.revokedKeyIDs, silence: silence, at: now.wall)
         return statements.filter { $0.kind == .takeover && rule.accepts($0, in: roster) }.map(\.id)
     }

@@ -112,9 +112,9 @@ extension Neighbours {
     }
 
     /// Fetches a connection that is waiting at the relay `neighbour`, for a callee on another neighbouring host.
-    func fetch(_ number: CallNumber, for callee: InstanceID, from neighbour: TopicTable.Neighbour) {
+    func fetch(_ number: CallbackID, for callee: InstanceID, from neighbour: TopicTable.Neighbour) {
         guard let endpoint = endpoint(of: neighbour), let domain, let discoveryKey else { return }
-        relays.fetch(callee, at: endpoint, by: number.flight(of: domain, discoveryKey))
+        relays.fetch(callee, at: endpoint, by: number.firstFlight(of: domain, discoveryKey))
     }
 
     /// Chooses two relays, so that one may fail. Public addresses are preferred, because relays on this host's private network
@@ -122,7 +122,7 @@ extension Neighbours {
     func chooseRelays() {
         var endpoints: [Endpoint] = []
         let willing = reach.willing.sorted { $0.number < $1.number }.compactMap { endpoint(of: $0) }
-        for endpoint in willing.filter({ !$0.address.pointsInward }) + willing
+        for endpoint in willing.filter({ !$0.address.isInternal }) + willing
         where !endpoints.contains(endpoint) {
             endpoints.append(endpoint)
         }

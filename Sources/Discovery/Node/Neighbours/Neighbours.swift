@@ -101,7 +101,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
         self.logger = logger
         self.delegate = delegate
         issuerSocket = paths.issuerSocket
-        tableNodesFile = paths.tableNodesFile
+        tableNodesFile = paths.dhtNodesFile
         joins = JoinServer(paths, logger: logger, on: eventLoop)
         presence = HostPresence(
             on: eventLoop,
@@ -298,7 +298,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
         case .invitation: joins.take(socket, flight, guests: guestTokens)
         case .xk: if !calls.pass(socket, flight) { relays.pass(socket, flight) }
         case .called:
-            let number = CallNumber(flight)
+            let number = CallbackID(flight)
             if !relays.join(socket, number) { calls.pass(socket, number) }
         case .xx: acceptNode(socket)
         }
@@ -325,7 +325,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
             .whenFailure { _ in
                 // The connection was reset in the meantime.
                 self.links[link.neighbour] = nil
-                self.handshakes.leave(link.neighbour)
+                self.handshakes.remove(link.neighbour)
             }
     }
 
@@ -385,7 +385,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     func established(_ link: NeighbourLink) {
         // A removed host keeps its handshake slot, which limits the number of its connections.
         guard !delegate.isRemoved(link) else { return showRemoval(to: link) }
-        handshakes.leave(link.neighbour)
+        handshakes.remove(link.neighbour)
         guard !isOutdated(link.session.ownIssuer) else {
             return link.close("this guest has a new certificate")
         }
@@ -440,7 +440,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
 
     func closed(_ link: NeighbourLink, reason: String) {
         links[link.neighbour] = nil
-        handshakes.leave(link.neighbour)
+        handshakes.remove(link.neighbour)
         if guests.remove(link.neighbour) != nil { return guestDisconnected(link, reason: reason) }
         if established.remove(link.neighbour) != nil {
             logger.info("neighbour \(link.name) is disconnected: \(reason)")

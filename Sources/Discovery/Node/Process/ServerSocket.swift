@@ -90,7 +90,7 @@ final class ServerSocket {
     private let eventLoop: any EventLoop
     private let connectionCountMaximum: Int
     private unowned let delegate: any ServerConnectionDelegate
-    private let idleMemory: IdleMemory
+    private let idleMemory: IdleMemoryReleaser
     private(set) var connectionCount = 0
     /// The number of the most recently accepted connection.
     private(set) var lastNumber: UInt64 = 0
@@ -101,7 +101,7 @@ final class ServerSocket {
         self.eventLoop = eventLoop
         self.connectionCountMaximum = connectionCountMaximum
         self.delegate = delegate
-        idleMemory = IdleMemory(eventLoop: eventLoop)
+        idleMemory = IdleMemoryReleaser(eventLoop: eventLoop)
     }
 
     /// Starts accepting connections.
@@ -140,7 +140,7 @@ final class ServerSocket {
     }
 
     fileprivate func opened() { connectionCount += 1 }
-    fileprivate func worked() { idleMemory.worked() }
+    fileprivate func worked() { idleMemory.recordActivity() }
     fileprivate func closed() { connectionCount -= 1 }
 }
 

@@ -10,7 +10,9 @@ enum TestDurations {
     static var issuerLifetime: MonotonicTime.Duration {
         duration("MESH_ISSUER_SECONDS", Limits.issuerLifetime)
     }
-    static var takeoverSilence: MonotonicTime.Duration { duration(Takeover.variable, Limits.takeoverSilence) }
+    static var takeoverSilence: MonotonicTime.Duration {
+        duration(TakeoverCheck.variable, Limits.takeoverSilence)
+    }
 
     private static func duration(_ name: String, _ usual: MonotonicTime.Duration) -> MonotonicTime.Duration {
         usual.shortened(toSeconds: getenv(name).map { String(cString: $0) })

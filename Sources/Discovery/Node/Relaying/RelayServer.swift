@@ -36,14 +36,14 @@ final class RelayServer {
     private var further: [RelayedCallee] = []
     /// The number of connections that this host is currently fetching from other relays.
     private var fetching = 0
-    private var waiting: [CallNumber: Waiting] = [:]
+    private var waiting: [CallbackID: Waiting] = [:]
     private var splicer: Splicer?
     private var relaying = NodeConfiguration.Relaying.unlimited
     private let capacity: Int
     private let eventLoop: any EventLoop
     private let logger: Logger
     private let changed: () -> Void
-    private let tell: (ReachMessage, TopicTable.Neighbour) -> Void
+    private let tell: (ReachabilityMessage, TopicTable.Neighbour) -> Void
 
     /// Creates a relay server.
     ///
@@ -53,7 +53,7 @@ final class RelayServer {
     ///   - tell: sends a message to a neighbour.
     init(
         logger: Logger, capacity: Int = Limits.relayedCallsMaximum, on eventLoop: any EventLoop,
-        changed: @escaping () -> Void, tell: @escaping (ReachMessage, TopicTable.Neighbour) -> Void
+        changed: @escaping () -> Void, tell: @escaping (ReachabilityMessage, TopicTable.Neighbour) -> Void
     ) {
         self.logger = logger
         self.capacity = capacity
@@ -122,7 +122,7 @@ final class RelayServer {
 
     /// Holds a connection until its callee, or a second relay, connects to fetch it.
     private func hold(_ socket: Int32, for callee: InstanceID, tell neighbours: [TopicTable.Neighbour]) {
-        guard waiting.count + count < capacity, let number = CallNumber(HostCredential.random(16)) else {
+        guard waiting.count + count < capacity, let number = CallbackID(HostCredential.random(16)) else {
             logger.notice("relay is full: \(capacity) connections")
             return Socket.abort(socket)
         }
@@ -173,7 +173,7 @@ final class RelayServer {
     /// Joins the callee's connection to the waiting connection with this number.
     ///
     /// - Returns: false if no such connection is waiting.
-    func join(_ socket: Int32, _ number: CallNumber) -> Bool {
+    func join(_ socket: Int32, _ number: CallbackID) -> Bool {
         guard let call = waiting.removeValue(forKey: number) else { return false }
         call.until.cancel()
         do throws(SystemError) {
@@ -181,7 +181,9 @@ final class RelayServer {
                 splicer = try Splicer()
                 use(relaying)
             }
-            guard Socket.takeCalledFlight(from: socket) else { throw SystemError("recv", code: EPROTO) }
+            guard Socket.consumeCallbackPreamble(from: socket) else {
+                throw SystemError("recv", code: EPROTO)
+            }
             splicer?.join(call.socket, socket)
         } catch {
             logger.error("cannot relay a connection: \(error)")

@@ -172,7 +172,7 @@ final class InternetSearch {
         }
         process?.order(.begin(at: Array(entries.prefix(RendezvousLimits.entriesMaximum))))
         outcome = DHTNode.Outcome()
-        let (today, other) = facts.key.meetingPlaces(at: Now.current().wall)
+        let (today, other) = facts.key.rendezvousKeys(at: Now.current().wall)
         open = [:]
         for (bytes, port) in [(today, facts.port), (other, nil)] {
             guard let key = DHTKey(bytes) else { continue }

@@ -1,4 +1,4 @@
-// The append-only file of instances that have exited. `SavedMemory` defines its format. Records are appended one at a time,
+// The append-only file of instances that have exited. `SavedInstanceRecord` defines its format. Records are appended one at a time,
 // regardless of the file's size.
 
 import Glibc

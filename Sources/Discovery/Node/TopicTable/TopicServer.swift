@@ -344,7 +344,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
     private func restore() {
         do {
             guard let bytes = try memory.read() else { return }
-            let (memories, isWhole) = try SavedMemory.list(bytes)
+            let (memories, isWhole) = try SavedInstanceRecord.decodeList(bytes)
             if !isWhole {
                 logger.notice(
                     """

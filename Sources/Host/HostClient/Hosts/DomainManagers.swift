@@ -62,11 +62,11 @@ package struct DomainManagers {
     /// - Parameter ending: the key IDs of issuers to treat as revoked.
     package func waits(besides ending: [[UInt8]] = []) -> [(host: KnownHost, left: MonotonicTime.Duration)] {
         let silence = Limits.takeoverSilence.shortened(
-            toSeconds: getenv(Takeover.variable).map { String(cString: $0) })
-        return Takeover(
+            toSeconds: getenv(TakeoverCheck.variable).map { String(cString: $0) })
+        return TakeoverCheck(
             hosts: hosts, revoked: revoked.union(ending), silence: silence, at: WallTime.current()
         )
-        .waits(for: roster)
+        .remainingWaits(for: roster)
     }
 
     /// Advice for a domain without a reachable manager. Nil if a manager responds, or the root key is stored offline.

@@ -10,7 +10,7 @@ import Workloads
 package enum IssuerLink {
     /// Sends a request to the issuer. Waits up to 5 s for its socket, because a node that has just started opens its own socket
     /// while the issuer is still creating the first trust domain.
-    package static func ask(_ order: HostOrder, _ paths: MeshPaths) throws(CommandError) {
+    package static func ask(_ order: HostAdminRequest, _ paths: MeshPaths) throws(CommandError) {
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + 5_000
         while MonotonicTime.millisecondsExcludingSuspend() < deadline {
             if let connection = try FrameConnection(
@@ -25,11 +25,11 @@ package enum IssuerLink {
     }
 
     private static func ask(
-        _ order: HostOrder, _ connection: borrowing FrameConnection, _ paths: MeshPaths
+        _ order: HostAdminRequest, _ connection: borrowing FrameConnection, _ paths: MeshPaths
     ) throws(CommandError) {
         connection.send(order.encoded())
         guard case .frame(let body) = connection.receive(within: 20),
-            let reply = try? HostReply(canonical: body)
+            let reply = try? HostAdminReply(canonical: body)
         else {
             throw CommandError(
                 "the issuer at \(paths.issuerSocket) is not responding, or runs an older version",

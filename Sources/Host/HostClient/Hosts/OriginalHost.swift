@@ -12,7 +12,7 @@ import Workloads
 
 package enum OriginalHost {
     /// Returns the endpoint at which the original host responds, or nil if it doesn't.
-    package static func place(of label: BackupLabel) throws(CommandError) -> Endpoint? {
+    package static func place(of label: HostBackupHeader) throws(CommandError) -> Endpoint? {
         let identity = label.identity
         let credential = Credential(
             certificate: identity.issuer, chain: [identity.issuer], bundle: identity.bundle,

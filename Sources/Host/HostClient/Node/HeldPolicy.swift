@@ -11,7 +11,7 @@ import Workloads
 package enum HeldPolicy {
     /// Returns the current policy after verifying its signature, or nil if the domain has none yet.
     package static func read(_ paths: MeshPaths) throws(CommandError) -> SignedPolicy? {
-        try all(paths).standing.first
+        try all(paths).validPolicies.first
     }
 
     /// Returns all stored policies, including concurrent ones that were signed on hosts that hadn't heard of each other.
@@ -41,7 +41,7 @@ package enum HeldPolicy {
     /// Returns all stored policies, merged and compiled for authorization decisions.
     package static func compiled(_ paths: MeshPaths) throws(CommandError) -> CompiledPolicy? {
         let policies = try all(paths)
-        guard let first = policies.first, let document = PolicyDocument.joined(policies) else { return nil }
+        guard let first = policies.first, let document = PolicyDocument.merged(policies) else { return nil }
         return CompiledPolicy(document, head: first.head)
     }
 

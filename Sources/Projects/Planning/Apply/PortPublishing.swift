@@ -90,7 +90,7 @@ struct PortPublishing {
     private func allows(_ caller: WorkloadName, _ callee: WorkloadName, _ lines: [Publication]) -> Bool {
         guard let policy = draft.policy else { return true }
         return lines.allSatisfy { line in
-            let question = PolicyQuestion(
+            let question = PolicyQuery(
                 from: PolicySubject(caller), to: PolicySubject(callee),
                 port: ServicePort(line.target, line.port.protocol))
             return policy.verdict(question, at: PolicyTime(draft.facts.now)).isAllowed

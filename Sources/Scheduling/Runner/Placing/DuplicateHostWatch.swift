@@ -59,7 +59,7 @@ final class DuplicateHostWatch {
 
     func announceRestoration(to store: inout SharedStore?) {
         guard replacement == nil, let own = HostRestoration(in: paths.restoredFile, paths) else { return }
-        store?.write(HostRestoration.key(of: host), own.encoded)
+        store?.write(HostRestoration.storeKey(of: host), own.encoded)
     }
 
     func receive(restoration bytes: [UInt8], store: inout SharedStore?) {

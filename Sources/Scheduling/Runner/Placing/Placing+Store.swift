@@ -132,7 +132,7 @@ extension Placing {
         } else if key.hasPrefix(OrderReaders.keyPrefix) {
             seals.sealing.hear(record: value, under: key, at: WallTime.current())
             seals.nextCheckAt = now
-        } else if key == HostRestoration.key(of: host) {
+        } else if key == HostRestoration.storeKey(of: host) {
             duplicates.receive(restoration: value, store: &store)
         } else if key.hasPrefix(SharedStore.statusPrefix) {
             guard let status = seals.sealing.open(status: value),

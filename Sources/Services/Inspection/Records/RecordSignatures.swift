@@ -196,7 +196,7 @@ package struct RecordSignatures {
         _ line: [UInt8], after chain: [UInt8]
     ) -> (statement: RecordSignature, signature: [UInt8], certificates: [String])? {
         guard let json = JSON(parsing: line),
-            let mark = json["mark"].text.flatMap(RecordSignature.Mark.init(rawValue:)),
+            let mark = json["mark"].text.flatMap(RecordSignature.Occasion.init(rawValue:)),
             let instance = json["instance"].text.flatMap({ [UInt8](hex: $0) }).flatMap(InstanceID.init),
             let incarnation = json["incarnation"].integer.flatMap({ UInt64(exactly: $0) }),
             let time = json["time"].text.flatMap(WallTime.milliseconds(rfc3339:)),

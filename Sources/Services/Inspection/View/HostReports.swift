@@ -140,7 +140,7 @@ package struct HostReports {
         let workloads = Set(
             StoredRecords.all(in: paths).filter { covers($0.workload) && $0.isCalled(name) }.map(\.workload))
         return workloads.sorted().compactMap { workload in
-            try? FileContent.read(paths.rightsFile(workload), atMost: 1 << 20)
+            try? FileContent.read(paths.accessRulesFile(workload), atMost: 1 << 20)
         }
     }
 

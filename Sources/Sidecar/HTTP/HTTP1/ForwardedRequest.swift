@@ -18,22 +18,24 @@ struct ForwardedRequest {
     /// The role of each header field, in order.
     private let roles: [FieldRole]
 
-    struct Ambiguity: Error {
+    struct AmbiguousRequestError: Error {
         let reason: String
     }
 
     /// Validates the request in `reader`. Throws if different servers could parse it differently.
-    init(_ reader: HTTPReader) throws(Ambiguity) {
+    init(_ reader: HTTPReader) throws(AmbiguousRequestError) {
         method = reader.method
         roles = reader.fields.map(reader.role)
         isChunked = reader.isChunked
         hasBody = isChunked || reader.contentLength > 0
-        guard reader.isHTTP1 else { throw Ambiguity(reason: "its version isn't HTTP/1.0 or HTTP/1.1") }
+        guard reader.isHTTP1 else {
+            throw AmbiguousRequestError(reason: "its version isn't HTTP/1.0 or HTTP/1.1")
+        }
         guard reader.contentLength <= Int64.max else {
-            throw Ambiguity(reason: "its Content-Length is too large")
+            throw AmbiguousRequestError(reason: "its Content-Length is too large")
         }
         guard reader.target.allSatisfy({ $0 > 0x20 && $0 != 0x7F }) else {
-            throw Ambiguity(reason: "its target has a control character")
+            throw AmbiguousRequestError(reason: "its target has a control character")
         }
         var (hosts, framings): (Int, Int) = (0, 0)
         for (field, role) in zip(reader.fields, roles) {
@@ -43,18 +45,18 @@ struct ForwardedRequest {
             case .transferEncoding:
                 framings += 1
                 guard isChunked, reader.isHTTP11, reader.tokens(of: field) == ["chunked"] else {
-                    throw Ambiguity(
+                    throw AmbiguousRequestError(
                         reason: "its Transfer-Encoding isn't chunked alone, or its version is HTTP/1.0")
                 }
             case .connection: options.formUnion(reader.tokens(of: field))
             case .upgrade: isWebSocket = isWebSocket || reader.tokens(of: field).contains("websocket")
             case .expect: expectsContinue = true
-            case .invalid: throw Ambiguity(reason: "a header has a space before its colon")
+            case .invalid: throw AmbiguousRequestError(reason: "a header has a space before its colon")
             case .removed, .other: break
             }
         }
         guard hosts <= 1, framings <= 1 else {
-            throw Ambiguity(
+            throw AmbiguousRequestError(
                 reason: "it has several \(hosts > 1 ? "Host" : "Content-Length or Transfer-Encoding") headers"
             )
         }

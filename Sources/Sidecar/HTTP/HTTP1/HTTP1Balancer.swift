@@ -20,7 +20,7 @@ final class HTTP1Balancer: HTTPRelay {
     private let responses = ResponseReader()
     /// The connection to the instance that is handling the current request, or nil between requests.
     private var upstream: Upstream?
-    private var ticket: RequestBalancer.Ticket?
+    private var ticket: RequestBalancer.PendingRequest?
     private var request: Phase = .head
     private var response: Phase = .head
     private var isHeadRequest: Bool = false
@@ -46,14 +46,14 @@ final class HTTP1Balancer: HTTPRelay {
 
     func run(at now: MonotonicTime) -> Bool {
         while !isTunnel, step() {}
-        guard let upstream else { return !caller.isAtEnd && pool.keepsIdleCaller() }
+        guard let upstream else { return !caller.isAtEnd && pool.shouldKeepIdleCaller() }
         pool.closeUnused()
         guard isTunnel || caller.isReset else {
             if caller.isAtEnd { upstream.pipe.finish() }
-            if let abandonedAt, abandonedAt <= now { pool.settle(&ticket, .cancelled) }
+            if let abandonedAt, abandonedAt <= now { pool.finishTicket(&ticket, .cancelled) }
             return true
         }
-        pool.settle(&ticket, .cancelled)
+        pool.finishTicket(&ticket, .cancelled)
         copy(from: upstream.pipe, to: caller)
         copy(from: caller, to: upstream.pipe)
         if upstream.pipe.isReset {
@@ -64,7 +64,9 @@ final class HTTP1Balancer: HTTPRelay {
     }
 
     private func copy(from source: HTTPPipe, to destination: HTTPPipe) {
-        while source.hasInput, !destination.isCongested || source.isReset { source.take(destination.write) }
+        while source.hasInput, !destination.isCongested || source.isReset {
+            source.consumeInput(destination.write)
+        }
         if source.hasReceivedEnd, !source.hasInput { destination.finish() }
     }
 
@@ -80,7 +82,7 @@ final class HTTP1Balancer: HTTPRelay {
             (request, response, isRepeatable, isHeadRequest) = (.head, .head, true, false)
             replay.moveReaderIndex(to: replay.writerIndex)
             replay.compact()
-        } else if let upstream, upstream.pipe.isAtEnd || isRepeatable && pool.isStranded(upstream) {
+        } else if let upstream, upstream.pipe.isAtEnd || isRepeatable && pool.shouldFailOver(upstream) {
             retry(after: upstream)
         } else if request != .complete, caller.hasInput, upstream?.pipe.isCongested != true {
             caller.read(readRequest)
@@ -120,7 +122,7 @@ final class HTTP1Balancer: HTTPRelay {
             let status: Int = responses.status
             if isHeadRequest { responses.skipBody() }
             if status >= 200 || status == 101 {
-                pool.settle(&ticket, status < 500 ? .succeeded : .failed)
+                pool.finishTicket(&ticket, status < 500 ? .succeeded : .failed)
                 response = .body
                 isTunnel = status == 101 || !keepsAlive || !responses.keepsAlive || responses.mayHaveLateChunk
             }
@@ -138,7 +140,7 @@ final class HTTP1Balancer: HTTPRelay {
     }
 
     private func retry(after failed: Upstream) {
-        pool.settle(&ticket, caller.hasEnded ? .cancelled : .failed)
+        pool.finishTicket(&ticket, caller.hasEnded ? .cancelled : .failed)
         guard isRepeatable, pool.isWorthRetrying(after: failed) else {
             isTunnel = true
             return

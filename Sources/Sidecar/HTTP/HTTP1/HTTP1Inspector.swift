@@ -6,11 +6,11 @@ import SidecarProtocol
 final class HTTP1Inspector: HTTPRelay {
     private let caller: HTTPPipe
     private let program: HTTPPipe
-    private let inspection: Inspection
+    private let inspection: InspectionContext
     private let exchange: HTTPExchange
     private var hasProgramEnded: Bool = false
 
-    init(caller: HTTPPipe, program: HTTPPipe, _ inspection: Inspection) {
+    init(caller: HTTPPipe, program: HTTPPipe, _ inspection: InspectionContext) {
         self.caller = caller
         self.program = program
         self.inspection = inspection
@@ -24,7 +24,7 @@ final class HTTP1Inspector: HTTPRelay {
     var heldByteCount: Int { exchange.toCaller.readableBytes }
 
     func adopt(_ grant: RequestGrant) {
-        exchange.adopt(grant)
+        exchange.updateGrant(grant)
         guard exchange.callerEnding == .reset else { return }
         reportEvents()
         inspection.worker.send(.revoked(inspection.origin.id))
@@ -35,7 +35,7 @@ final class HTTP1Inspector: HTTPRelay {
         exchange.expireHead(at: now)
         repeat { flush() } while !exchange.isClosed && read(at: now)
         if caller.hasReceivedEnd, !caller.hasInput {
-            exchange.callerEnded()
+            exchange.handleCallerEOF()
             flush()
         }
         let isOver: Bool =
@@ -53,12 +53,12 @@ final class HTTP1Inspector: HTTPRelay {
     /// backpressure, so that its data precedes the reset.
     private func read(at now: MonotonicTime) -> Bool {
         if program.hasInput, exchange.wantsProgramInput || program.isReset {
-            program.take { exchange.receiveFromProgram($0, at: now) }
+            program.consumeInput { exchange.receiveFromProgram($0, at: now) }
         } else if program.hasReceivedEnd, !program.hasInput, !hasProgramEnded {
             hasProgramEnded = true
-            exchange.programEnded()
+            exchange.handleProgramEOF()
         } else if caller.hasInput, exchange.wantsCallerInput || caller.isReset {
-            caller.take { exchange.receiveFromCaller($0, at: now) }
+            caller.consumeInput { exchange.receiveFromCaller($0, at: now) }
         } else {
             return false
         }

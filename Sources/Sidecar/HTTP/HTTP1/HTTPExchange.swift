@@ -71,12 +71,12 @@ final class HTTPExchange {
         backlog.writeBytes(input)
     }
 
-    func callerEnded() {
+    func handleCallerEOF() {
         hasCallerEnded = true
-        passCallerEnd()
+        forwardCallerEOF()
     }
 
-    private func passCallerEnd() {
+    private func forwardCallerEOF() {
         guard hasCallerEnded, backlog.readableBytes == 0 else { return }
         programEnding = programEnding ?? .finish
     }
@@ -144,7 +144,7 @@ final class HTTPExchange {
 
     func receiveFromProgram(_ bytes: UnsafeRawBufferPointer, at now: MonotonicTime) {
         var input: UnsafeRawBufferPointer = bytes
-        passLateChunk(&input)
+        forwardLateChunk(&input)
         while responseState == .head || responseState == .body {
             let before: UnsafeRawBufferPointer = input
             let event: HTTPReader.Event = responses.read(&input)
@@ -158,7 +158,7 @@ final class HTTPExchange {
             if event == .needsInput { return }
             if event == .head { startResponse(at: now) } else if responseState == .body { finishResponse() }
         }
-        passLateChunk(&input)
+        forwardLateChunk(&input)
         if responseState == .tunnel {
             toCaller.writeBytes(input)
         } else if !input.allSatisfy({ $0 == 0x0D || $0 == 0x0A }) {
@@ -170,7 +170,7 @@ final class HTTPExchange {
         readBacklog(at: now)
     }
 
-    private func passLateChunk(_ input: inout UnsafeRawBufferPointer) {
+    private func forwardLateChunk(_ input: inout UnsafeRawBufferPointer) {
         while !lateChunk.isEmpty, let byte = input.first {
             guard lateChunk.popFirst() == byte else {
                 lateChunk = []
@@ -228,12 +228,12 @@ final class HTTPExchange {
             return bytes.count - input.count
         }
         backlog = waiting.readableBytes > 0 ? waiting : ByteBuffer()
-        passCallerEnd()
+        forwardCallerEOF()
     }
 
     /// Forwards the program's FIN to the caller. No 502 is generated, because clients retry a request whose idle connection was
     /// just closed.
-    func programEnded() {
+    func handleProgramEOF() {
         abandonResponse()
         keepsAlive = false
         callerEnding = callerEnding ?? .finish
@@ -250,7 +250,7 @@ final class HTTPExchange {
     // MARK: Refusals
 
     /// Applies new authorization rules, including to the request in progress.
-    func adopt(_ grant: RequestGrant) {
+    func updateGrant(_ grant: RequestGrant) {
         self.grant = grant
         guard let request, requestState != .discardedBody,
             case .refused(let refusal) = grant.decide(request.method, requests.target)
@@ -299,7 +299,7 @@ final class HTTPExchange {
         headStartedAt = nil
         backlog = ByteBuffer()
         callerEnding = callerEnding ?? .finish
-        passCallerEnd()
+        forwardCallerEOF()
     }
 }
 

@@ -138,12 +138,12 @@ final class HTTPReader {
             return false
         }
         method = name
-        execute("GET")
+        feedSynthetic("GET")
         return true
     }
 
     /// Feeds llhttp synthetic text that isn't part of the input.
-    private func execute(_ text: StaticString) {
+    private func feedSynthetic(_ text: StaticString) {
         _ = c_nio_llhttp_execute_swift(parser, text.utf8Start, text.utf8CodeUnitCount)
     }
 
@@ -190,7 +190,7 @@ final class HTTPReader {
             c_nio_llhttp_set_lenient_spaces_after_chunk_size(parser, 1)
         }
         parser.pointee.data = Unmanaged.passUnretained(self).toOpaque()
-        if kind == .chunkedBodies { execute("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n") }
+        if kind == .chunkedBodies { feedSynthetic("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n") }
     }
 
     private func removeFields() {
@@ -201,7 +201,7 @@ final class HTTPReader {
 
     // MARK: Callbacks
 
-    private static func of(_ parser: UnsafeMutablePointer<llhttp_t>?) -> HTTPReader {
+    private static func reader(_ parser: UnsafeMutablePointer<llhttp_t>?) -> HTTPReader {
         Unmanaged<HTTPReader>.fromOpaque(parser!.pointee.data).takeUnretainedValue()
     }
 
@@ -239,9 +239,9 @@ final class HTTPReader {
     private static func makeSettings(_ kind: Kind) -> UnsafePointer<llhttp_settings_t> {
         let settings: UnsafeMutablePointer<llhttp_settings_t> = .allocate(capacity: 1)
         c_nio_llhttp_settings_init(settings)
-        settings.pointee.on_message_complete = { HTTPReader.of($0).pause(at: .end) }
+        settings.pointee.on_message_complete = { HTTPReader.reader($0).pause(at: .end) }
         guard kind != .chunkedBodies else { return UnsafePointer(settings) }
-        settings.pointee.on_headers_complete = { HTTPReader.of($0).pause(at: .head) }
+        settings.pointee.on_headers_complete = { HTTPReader.reader($0).pause(at: .head) }
         // Reject the protocols RTSP and ICE, which llhttp also accepts.
         settings.pointee.on_protocol = {
             UnsafeRawBufferPointer(start: $1, count: $2).allSatisfy {
@@ -249,28 +249,28 @@ final class HTTPReader {
             } ? 0 : -1
         }
         settings.pointee.on_url = {
-            HTTPReader.of($0).target.append(contentsOf: UnsafeRawBufferPointer(start: $1, count: $2))
+            HTTPReader.reader($0).target.append(contentsOf: UnsafeRawBufferPointer(start: $1, count: $2))
             return 0
         }
         settings.pointee.on_url_complete = {
-            HTTPReader.of($0).isTargetComplete = true
+            HTTPReader.reader($0).isTargetComplete = true
             return 0
         }
         guard kind == .requests else { return UnsafePointer(settings) }
         settings.pointee.on_header_field = {
-            HTTPReader.of($0).appendToField(UnsafeRawBufferPointer(start: $1, count: $2))
+            HTTPReader.reader($0).appendToField(UnsafeRawBufferPointer(start: $1, count: $2))
         }
         settings.pointee.on_header_value = settings.pointee.on_header_field
         settings.pointee.on_header_field_complete = {
-            HTTPReader.of($0).nameEnd = HTTPReader.of($0).fieldBytes.count
+            HTTPReader.reader($0).nameEnd = HTTPReader.reader($0).fieldBytes.count
             return 0
         }
         settings.pointee.on_header_value_complete = {
-            HTTPReader.of($0).endField()
+            HTTPReader.reader($0).endField()
             return 0
         }
         settings.pointee.on_body = {
-            HTTPReader.of($0).body.append(UnsafeRawBufferPointer(start: $1, count: $2))
+            HTTPReader.reader($0).body.append(UnsafeRawBufferPointer(start: $1, count: $2))
             return 0
         }
         return UnsafePointer(settings)

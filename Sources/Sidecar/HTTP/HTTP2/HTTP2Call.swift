@@ -23,7 +23,7 @@ final class HTTP2Call {
     private(set) var isGRPC: Bool = false
     private var isOriginValid: Bool = true
     var upstream: Upstream?
-    var ticket: RequestBalancer.Ticket?
+    var ticket: RequestBalancer.PendingRequest?
     var replay: Replay?
     var moveCount: Int = 0
     /// The rule name that labels this request's metrics, or nil once the request has been counted.
@@ -53,7 +53,7 @@ final class HTTP2Call {
     }
 
     /// Why the request can't be forwarded; nil if it can.
-    var problem: String? {
+    var rejectionReason: String? {
         guard isOriginValid else { return "its scheme or authority has one of / \\ ? #" }
         guard RequestMethod.isValid(method) else {
             return "its method is CONNECT, or isn't a word in capital letters"
@@ -66,7 +66,7 @@ final class HTTP2Call {
     }
 
     /// Whether the request may be sent again although a program may have processed it.
-    var isRepeatable: Bool { replay?.isBodiless == true && (method == "GET" || method == "HEAD") }
+    var isRetryable: Bool { replay?.isBodiless == true && (method == "GET" || method == "HEAD") }
 }
 
 extension HPACKHeaders {

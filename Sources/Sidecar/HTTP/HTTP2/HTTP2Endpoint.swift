@@ -40,7 +40,7 @@ final class HTTP2Stream {
 }
 
 final class HTTP2Endpoint {
-    enum Closure: Equatable {
+    enum CloseCause: Equatable {
         case finished
         /// The server states that it hasn't processed the request, or the request was never sent.
         case unprocessed
@@ -52,7 +52,7 @@ final class HTTP2Endpoint {
     enum Event {
         case headers(HTTP2Stream, HPACKHeaders, isEnd: Bool)
         case data(HTTP2Stream, ByteBuffer, isEnd: Bool)
-        case closed(HTTP2Stream, Closure)
+        case closed(HTTP2Stream, CloseCause)
         /// SwiftNIO has rejected a request or the connection as invalid.
         case invalid
         /// The client has sent a PING to check that the server is alive.
@@ -100,7 +100,7 @@ final class HTTP2Endpoint {
     var isIdle: Bool { streams.isEmpty && unstarted.isEmpty && events.isEmpty }
     var hasFailed: Bool { codec.failure != nil }
     var isClosing: Bool { isLost || goAway != nil }
-    var takesStreams: Bool { !isClosing && Int32(lastStream) < 1 << 30 }
+    var acceptsNewStreams: Bool { !isClosing && Int32(lastStream) < 1 << 30 }
     var unsentByteCount: Int { streams.values.reduce(0) { $0 + $1.unsentByteCount } }
     var isNotHTTP2: Bool { isLost && hasReceivedBytes && streamsMaximum == nil }
     var hasEvents: Bool { !events.isEmpty }
@@ -118,18 +118,18 @@ final class HTTP2Endpoint {
                 codec.sendGoAway(lastStream: isServer ? lastStream : .rootStream, code)
             }
             if isServer { events.append(.invalid) }
-            lose()
+            handleConnectionLoss()
         } else if pipe.unsentByteCount > Self.outputBytesMaximum {
             pipe.abort()
-            lose()
+            handleConnectionLoss()
         } else if !pipe.hasInput {
             guard pipe.hasEnded else { return false }
-            lose()
+            handleConnectionLoss()
         } else {
             guard !isServer || pipe.unsentByteCount + codec.output.readableBytes < Self.pausingOutputBytes
             else { return false }
             hasReceivedBytes = true
-            pipe.take(codec.receive)
+            pipe.consumeInput(codec.receive)
             handleCodecEvents()
         }
         return true
@@ -142,9 +142,9 @@ final class HTTP2Endpoint {
             index += 1
             switch event {
             case .received(let frame): receive(frame)
-            case .sent(let frame): noteSent(frame)
+            case .sent(let frame): handleSentFrame(frame)
             case .closed(let id, let code):
-                if let stream = streams[id] { close(stream, closure(of: id, code)) }
+                if let stream = streams[id] { close(stream, closeCause(of: id, code)) }
             case .unsendable(let id): if let stream = streams[id] { reset(stream, .internalError) }
             }
         }
@@ -184,7 +184,7 @@ final class HTTP2Endpoint {
         }
     }
 
-    private func noteSent(_ frame: HTTP2Frame) {
+    private func handleSentFrame(_ frame: HTTP2Frame) {
         switch frame.payload {
         case .data(let content):
             guard let stream = streams[frame.streamID] else { return }
@@ -198,7 +198,7 @@ final class HTTP2Endpoint {
 
     /// Classifies a stream's closure. A GOAWAY with an error doesn't prove that a request was unprocessed, because some servers
     /// then report stream 0.
-    private func closure(of id: HTTP2StreamID, _ code: HTTP2ErrorCode?) -> Closure {
+    private func closeCause(of id: HTTP2StreamID, _ code: HTTP2ErrorCode?) -> CloseCause {
         if let goAway, id > goAway.lastStream {
             return goAway.code == .noError ? .unprocessed : .connectionLost
         }
@@ -214,7 +214,7 @@ final class HTTP2Endpoint {
         announcedMaximum = maximum
     }
 
-    func probe() {
+    func sendLivenessPing() {
         guard !isProbing, !isLost else { return }
         isProbing = true
         codec.sendPing(HTTP2PingData(), isAnswer: false)
@@ -338,7 +338,7 @@ final class HTTP2Endpoint {
         close(stream, .reset(code))
     }
 
-    private func close(_ stream: HTTP2Stream, _ closure: Closure) {
+    private func close(_ stream: HTTP2Stream, _ closure: CloseCause) {
         (stream.isClosed, stream.head, stream.pending, stream.blockedByteCount) = (true, nil, ByteBuffer(), 0)
         streams[stream.id] = nil
         events.append(.closed(stream, closure))
@@ -359,13 +359,13 @@ final class HTTP2Endpoint {
 
     /// Forwards a server's ENHANCE_YOUR_CALM to the client. A gRPC client lengthens its keepalive interval when it reads
     /// `too_many_pings`.
-    func complain(_ reason: ByteBuffer) {
+    func sendEnhanceYourCalm(_ reason: ByteBuffer) {
         guard !isClosing else { return }
         goAway = (lastStream, .enhanceYourCalm)
         codec.sendGoAway(lastStream: lastStream, .enhanceYourCalm, reason: reason)
     }
 
-    private func lose() {
+    private func handleConnectionLoss() {
         (isLost, isProbing) = (true, false)
         for stream in streams.values.sorted(by: { $0.id < $1.id }) { close(stream, .connectionLost) }
         while let stream = unstarted.popFirst() {
@@ -374,8 +374,8 @@ final class HTTP2Endpoint {
     }
 
     /// Resets the connection without sending GOAWAY.
-    func abandon() {
-        lose()
+    func abort() {
+        handleConnectionLoss()
         events.removeAll()
         pipe.reset()
         codec.close()

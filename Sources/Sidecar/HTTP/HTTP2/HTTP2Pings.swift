@@ -20,11 +20,13 @@ struct HTTP2Pings {
         guard waiting.count < Self.waitingMaximum else { return }
         waiting.append(data)
         let busy: [HTTP2Endpoint] = pool.upstreams.compactMap(\.endpoint).filter { !$0.isIdle }
-        for endpoint in busy.isEmpty ? [pool.current?.endpoint].compactMap({ $0 }) : busy { endpoint.probe() }
+        for endpoint in busy.isEmpty ? [pool.current?.endpoint].compactMap({ $0 }) : busy {
+            endpoint.sendLivenessPing()
+        }
     }
 
     /// Acknowledges the waiting pings once every probed instance has responded or disconnected.
-    mutating func answer(to caller: HTTP2Endpoint, _ pool: UpstreamPool) {
+    mutating func acknowledgePending(to caller: HTTP2Endpoint, _ pool: UpstreamPool) {
         guard !waiting.isEmpty, !pool.upstreams.contains(where: { $0.endpoint?.isProbing == true }) else {
             return
         }

@@ -14,7 +14,7 @@ final class HTTP2Relay: HTTPRelay {
     private let pool: UpstreamPool
     private let caller: HTTP2Endpoint
     /// The request rules to enforce on the callee's side, or nil on the caller's side.
-    private var inspection: Inspection?
+    private var inspection: InspectionContext?
     /// The streams to reset with REFUSED_STREAM at the end of the current `run`.
     private var declined: [HTTP2Stream] = []
     private var now = MonotonicTime(nanoseconds: 0)
@@ -40,7 +40,7 @@ final class HTTP2Relay: HTTPRelay {
     private static let movesMaximum: Int = 3
     private static let settingsWait: MonotonicTime.Duration = .milliseconds(500)
 
-    init(_ pool: UpstreamPool, inspection: Inspection?) {
+    init(_ pool: UpstreamPool, inspection: InspectionContext?) {
         self.pool = pool
         self.inspection = inspection
         caller = HTTP2Endpoint(.server, pipe: pool.caller)
@@ -66,19 +66,19 @@ final class HTTP2Relay: HTTPRelay {
                 if inspection != nil, upstream.endpoint?.isNotHTTP2 == true {
                     wrongVersionUntil = now + .seconds(10)
                 }
-                if pool.isStranded(upstream) { repeatRequests(on: upstream) }
+                if pool.shouldFailOver(upstream) { retryRequests(on: upstream) }
             }
             while let event = caller.nextEvent() { handleRequest(event) }
-            leaveSilentInstance()
+            failOverFromSilentInstance()
             for upstream in pool.upstreams { upstream.endpoint?.sendQueued() }
             for upstream in pool.upstreams { expireRequests(on: upstream) }
             caller.sendQueued()
             announceLimit()
             for upstream in pool.upstreams { upstream.endpoint?.flush() }
             pool.closeUnused()
-            guard caller.announcedMaximum != nil || findsProgram() else { return endWithoutProgram() }
-            pings.answer(to: caller, pool)
-            if !takesRequests { caller.refuseNewStreams(including: declined) }
+            guard caller.announcedMaximum != nil || ensureUpstream() else { return abortUnanswered() }
+            pings.acknowledgePending(to: caller, pool)
+            if !acceptsRequests { caller.refuseNewStreams(including: declined) }
             while let stream = declined.popLast() { caller.reset(stream, .refusedStream) }
             caller.flush()
         } while caller.hasEvents || pool.upstreams.contains { $0.endpoint?.hasEvents == true }
@@ -103,7 +103,7 @@ final class HTTP2Relay: HTTPRelay {
     /// Switches to another instance if the current one hasn't sent its settings in time. A client sends no request before the
     /// settings, so the balancer wouldn't otherwise detect the hang. The last attempt has no timeout, because all instances may
     /// just be slow.
-    private func leaveSilentInstance() {
+    private func failOverFromSilentInstance() {
         guard caller.announcedMaximum == nil, restartCount < Self.movesMaximum - 1, let silent = pool.current,
             silent.endpoint?.streamsMaximum == nil, pool.hasAlternative(to: silent)
         else {
@@ -112,27 +112,27 @@ final class HTTP2Relay: HTTPRelay {
         }
         if let due = settingsDueAt, now >= due {
             (restartCount, settingsDueAt) = (restartCount + 1, nil)
-            _ = endpoint(of: pool.restart(insteadOf: silent))
-            repeatRequests(on: silent)
+            _ = endpoint(of: pool.openNewUpstream(insteadOf: silent))
+            retryRequests(on: silent)
             pool.remove(silent)
         }
         settingsDueAt = settingsDueAt ?? now + Self.settingsWait
     }
 
     /// Returns whether an upstream remains, connecting to another instance if the previous one closed before sending its settings.
-    private func findsProgram() -> Bool {
+    private func ensureUpstream() -> Bool {
         guard declined.isEmpty else { return false }
         guard pool.upstreams.isEmpty else { return true }
         guard pool.route != nil, !pool.isExpired, restartCount < Self.movesMaximum else { return false }
         restartCount += 1
-        endpoint(of: pool.restart()).flush()
+        endpoint(of: pool.openNewUpstream()).flush()
         return true
     }
 
     /// Resets a connection whose program never responded, as a direct connection to the program's port would be.
-    private func endWithoutProgram() -> Bool {
+    private func abortUnanswered() -> Bool {
         for stream in caller.streams.values { if let call = stream.call.take() { detach(call) } }
-        caller.abandon()
+        caller.abort()
         return false
     }
 
@@ -153,9 +153,10 @@ final class HTTP2Relay: HTTPRelay {
 
     // MARK: Requests
 
-    private var takesRequests: Bool {
+    private var acceptsRequests: Bool {
         guard inspection != nil else { return !pool.isExpired }
-        return wrongVersionUntil.map { now < $0 } ?? (pool.upstreams.first?.endpoint?.takesStreams == true)
+        return wrongVersionUntil.map { now < $0 }
+            ?? (pool.upstreams.first?.endpoint?.acceptsNewStreams == true)
     }
 
     private func handleRequest(_ event: HTTP2Endpoint.Event) {
@@ -178,7 +179,7 @@ final class HTTP2Relay: HTTPRelay {
             if let call = stream.call { forward(bytes, ending: isEnd ? .plain : nil, of: call) }
         case .closed(let stream, let closure):
             guard let call = stream.call.take() else { return }
-            count(call, call.response?.outcome ?? .aborted)
+            recordOutcome(call, call.response?.outcome ?? .aborted)
             // Don't reset a stream that finished normally: after an early response, the end of the request may still be in
             // transit to the program.
             detach(call, resetting: closure != .finished)
@@ -193,7 +194,9 @@ final class HTTP2Relay: HTTPRelay {
             call.replay = request
             return send(request, of: call)
         }
-        if let problem = call.problem ?? (fields.hasReplacedBytes ? HPACKHeaders.replacedBytesProblem : nil) {
+        if let problem = call.rejectionReason
+            ?? (fields.hasReplacedBytes ? HPACKHeaders.replacedBytesProblem : nil)
+        {
             return fail(call, .malformed(problem))
         }
         guard fields.count <= Limits.requestFieldsMaximum else { return fail(call, .oversized) }
@@ -212,7 +215,7 @@ final class HTTP2Relay: HTTPRelay {
 
     private func send(_ request: HTTP2Call.Replay, of call: HTTP2Call, insteadOf failed: Upstream? = nil) {
         guard let (upstream, ticket) = pool.choose(insteadOf: failed) else {
-            return wrongVersionUntil == nil ? decline(call) : fail(call, Self.wrongVersion)
+            return wrongVersionUntil == nil ? refuseForRetry(call) : fail(call, Self.wrongVersion)
         }
         let endpoint: HTTP2Endpoint = endpoint(of: upstream)
         let stream: HTTP2Stream = endpoint.open(request.headers, isEnd: request.isBodiless, at: now)
@@ -233,7 +236,7 @@ final class HTTP2Relay: HTTPRelay {
 
     /// Separates a call from its upstream stream, whose further events are then ignored.
     private func detach(_ call: HTTP2Call, resetting: Bool = true) {
-        pool.settle(&call.ticket, .cancelled)
+        pool.finishTicket(&call.ticket, .cancelled)
         guard let stream = call.stream.counterpart.take(), let upstream = call.upstream.take() else { return }
         (stream.call, stream.counterpart) = (nil, nil)
         if resetting { upstream.endpoint?.reset(stream, .cancel) }
@@ -244,7 +247,7 @@ final class HTTP2Relay: HTTPRelay {
     private func handleResponse(_ event: HTTP2Endpoint.Event) {
         switch event {
         case .invalid, .ping: break
-        case .complaint(let reason): caller.complain(reason)
+        case .complaint(let reason): caller.sendEnhanceYourCalm(reason)
         case .headers(let stream, let fields, let isEnd):
             guard let call = stream.call else { return }
             (call.replay, pings.heardAt) = (nil, now)
@@ -261,12 +264,12 @@ final class HTTP2Relay: HTTPRelay {
                 }
             }
             if isEnd, let outcome = fields.grpcOutcome { call.response?.outcome = outcome }
-            if isEnd || !call.isGRPC { noteAnswer(to: call, isEnd: isEnd) }
+            if isEnd || !call.isGRPC { recordResponseProgress(to: call, isEnd: isEnd) }
         case .data(let stream, let bytes, let isEnd):
             guard let call = stream.call else { return }
             pings.heardAt = now
             caller.send(bytes, ending: isEnd ? .plain : nil, on: call.stream)
-            noteAnswer(to: call, isEnd: isEnd)
+            recordResponseProgress(to: call, isEnd: isEnd)
         case .closed(let stream, let closure):
             if let call = stream.call { upstreamClosed(of: call, closure, wasSent: stream.isStarted) }
         }
@@ -274,17 +277,17 @@ final class HTTP2Relay: HTTPRelay {
 
     /// Records progress of a response. For load balancing, a gRPC call is answered by its first message or its status; metrics
     /// count it by its status.
-    private func noteAnswer(to call: HTTP2Call, isEnd: Bool) {
+    private func recordResponseProgress(to call: HTTP2Call, isEnd: Bool) {
         guard let outcome = call.response?.outcome else { return }
         call.isResponseComplete = isEnd
-        pool.settle(&call.ticket, outcome == .serverError ? .failed : .succeeded)
-        if isEnd || !call.isGRPC { count(call, outcome) }
+        pool.finishTicket(&call.ticket, outcome == .serverError ? .failed : .succeeded)
+        if isEnd || !call.isGRPC { recordOutcome(call, outcome) }
     }
 
-    private func upstreamClosed(of call: HTTP2Call, _ closure: HTTP2Endpoint.Closure, wasSent: Bool) {
+    private func upstreamClosed(of call: HTTP2Call, _ closure: HTTP2Endpoint.CloseCause, wasSent: Bool) {
         guard let upstream = call.upstream else { return }
         // An unprocessed or cancelled request doesn't count as a failure, because the server may just be recycling its connection.
-        pool.settle(
+        pool.finishTicket(
             &call.ticket, closure == .unprocessed || closure == .reset(.cancel) ? .cancelled : .failed)
         detach(call)
         if call.isResponseComplete { return caller.stopInput(of: call.stream) }
@@ -292,7 +295,7 @@ final class HTTP2Relay: HTTPRelay {
         let isUnanswered: Bool = closure == .connectionLost || closure == .reset(.internalError)
         if let request = call.replay, call.moveCount < Self.movesMaximum,
             closure == .unprocessed && upstream.pipe.isOpened
-                || isUnanswered && call.isRepeatable && pool.isWorthRetrying(after: upstream)
+                || isUnanswered && call.isRetryable && pool.isWorthRetrying(after: upstream)
         {
             call.moveCount += 1
             if wasSent {
@@ -302,7 +305,7 @@ final class HTTP2Relay: HTTPRelay {
             return send(request, of: call, insteadOf: upstream)
         }
         switch closure {
-        case .unprocessed where call.response == nil: decline(call)
+        case .unprocessed where call.response == nil: refuseForRetry(call)
         case .reset(let code): caller.reset(call.stream, code, afterData: true)
         case .notHTTP2:
             if caller.announcedMaximum == nil { caller.announce(streamsMaximum: Limits.http2StreamsMaximum) }
@@ -316,11 +319,11 @@ final class HTTP2Relay: HTTPRelay {
         }
     }
 
-    private func repeatRequests(on upstream: Upstream) {
+    private func retryRequests(on upstream: Upstream) {
         for call in caller.streams.values.compactMap(\.call) where call.upstream === upstream {
             if call.stream.counterpart?.isStarted == false {
                 upstreamClosed(of: call, .unprocessed, wasSent: false)
-            } else if call.isRepeatable {
+            } else if call.isRetryable {
                 upstreamClosed(of: call, .connectionLost, wasSent: true)
             }
         }
@@ -339,14 +342,14 @@ final class HTTP2Relay: HTTPRelay {
         }
     }
 
-    private func refuse(_ call: HTTP2Call, _ refusal: RequestRefusal, _ inspection: Inspection) {
+    private func refuse(_ call: HTTP2Call, _ refusal: RequestRefusal, _ inspection: InspectionContext) {
         inspection.report(RequestEvent(refusal, of: call.method, call.target))
         if call.rule != nil { call.rule = RequestDecision.noRule }
         fail(call, .refused(refusal, caller: inspection.grant.caller))
     }
 
     /// Refuses a request that no program has seen, so that the client retries it. The request isn't counted in metrics.
-    private func decline(_ call: HTTP2Call) {
+    private func refuseForRetry(_ call: HTTP2Call) {
         call.rule = nil
         declined.append(call.stream)
     }
@@ -358,7 +361,7 @@ final class HTTP2Relay: HTTPRelay {
         if let failure = response.failure {
             inspection?.report(RequestEvent(failure, of: call.method, call.target))
         }
-        count(call, response.outcome)
+        recordOutcome(call, response.outcome)
         defer { call.isResponseComplete = true }
         if call.response != nil || call.isResponseComplete {
             // Reset the stream unless gRPC trailers can end it, so that buffered data that is no longer authorized isn't delivered.
@@ -385,7 +388,7 @@ final class HTTP2Relay: HTTPRelay {
         caller.stopInput(of: stream)
     }
 
-    private func count(_ call: HTTP2Call, _ outcome: RequestOutcome) {
+    private func recordOutcome(_ call: HTTP2Call, _ outcome: RequestOutcome) {
         if let rule = call.rule.take() {
             inspection?.report(.counted(rule: rule, outcome, latency: call.response?.latency))
         }

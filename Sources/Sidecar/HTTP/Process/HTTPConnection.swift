@@ -18,7 +18,7 @@ protocol HTTPRelay: AnyObject {
 final class HTTPConnection {
     let pool: UpstreamPool
     /// The request rules to enforce, or nil for a load-balanced outbound connection.
-    private(set) var inspection: Inspection?
+    private(set) var inspection: InspectionContext?
     private(set) var isOver: Bool = false
     var isScheduled: Bool = false
     private var relay: (any HTTPRelay)?
@@ -27,7 +27,7 @@ final class HTTPConnection {
 
     private static let http2Prefix: [UInt8] = Array("PRI ".utf8)
 
-    init(_ pool: UpstreamPool, inspection: Inspection?) {
+    init(_ pool: UpstreamPool, inspection: InspectionContext?) {
         self.pool = pool
         self.inspection = inspection
         pool.caller.connection = self
@@ -57,7 +57,7 @@ final class HTTPConnection {
             relay = selectRelay(at: now)
             if relay != nil { selectionDeadline = nil }
         }
-        guard !(relay?.run(at: now) ?? (inspection != nil || pool.keepsIdleCaller())) else { return }
+        guard !(relay?.run(at: now) ?? (inspection != nil || pool.shouldKeepIdleCaller())) else { return }
         (isOver, relay) = (true, nil)
         pool.close()
     }

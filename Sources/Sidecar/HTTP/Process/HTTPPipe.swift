@@ -56,7 +56,7 @@ final class HTTPPipe {
     }
 
     /// Passes the next input to `body`, and consumes all of it.
-    func take(_ body: (UnsafeRawBufferPointer) -> Void) {
+    func consumeInput(_ body: (UnsafeRawBufferPointer) -> Void) {
         read {
             body($0)
             $0 = UnsafeRawBufferPointer(start: nil, count: 0)

@@ -12,7 +12,7 @@ import Workloads
 
 final class HTTPProcess: HTTPChannelDelegate {
     private let events: SocketEvents
-    private let idleMemory: IdleMemory
+    private let idleMemory: IdleMemoryReleaser
     private var channel: HTTPChannel!
     private var worker: HTTPWorker!
     private var isTickScheduled: Bool = false
@@ -33,7 +33,7 @@ final class HTTPProcess: HTTPChannelDelegate {
                 // Retain the object until the process exits.
                 _ = Unmanaged.passRetained(process)
                 process.worker.send(.started(version: HTTPReport.version, process: getpid()))
-                process.idleMemory.worked()
+                process.idleMemory.recordActivity()
             } catch {
                 var output = ByteBuffer()
                 HTTPFrame.message(HTTPReport.failed("\(error)").encoded).write(to: &output)
@@ -48,7 +48,7 @@ final class HTTPProcess: HTTPChannelDelegate {
 
     private init(_ events: SocketEvents) throws(SystemError) {
         self.events = events
-        idleMemory = IdleMemory(eventLoop: events.eventLoop)
+        idleMemory = IdleMemoryReleaser(eventLoop: events.eventLoop)
         channel = try HTTPChannel(HTTPLaunch.channelDescriptor, events: events, delegate: self)
         worker = HTTPWorker(channel, at: .current())
     }
@@ -74,10 +74,10 @@ final class HTTPProcess: HTTPChannelDelegate {
     private func scheduleTick() {
         guard !isTickScheduled else { return }
         isTickScheduled = true
-        events.later(after: .milliseconds(250)) { [self] in
+        events.schedule(after: .milliseconds(250)) { [self] in
             isTickScheduled = false
             channel.trim()
-            idleMemory.worked()
+            idleMemory.recordActivity()
             if worker.tick(at: .current()) { scheduleTick() }
         }
     }

@@ -50,7 +50,7 @@ final class HTTPWorker {
         }
     }
 
-    private func perform(_ command: HTTPCommand) throws(HTTPFrame.Malformed) {
+    private func perform(_ command: HTTPCommand) throws(HTTPFrame.MalformedFrameError) {
         switch command {
         case .grant(let number, let grant):
             guard grants.updateValue(grant, forKey: number) != nil else { return }
@@ -59,21 +59,23 @@ final class HTTPWorker {
                 schedule(connection)
             }
         case .inspect(let origin, let caller, let program):
-            guard let grant = grants[origin.grant] else { throw HTTPFrame.Malformed() }
+            guard let grant = grants[origin.grant] else { throw HTTPFrame.MalformedFrameError() }
             let pool = UpstreamPool(for: makePipe(caller), program: makePipe(program), worker: self)
-            add(HTTPConnection(pool, inspection: Inspection(origin: origin, grant: grant, worker: self)))
+            add(
+                HTTPConnection(
+                    pool, inspection: InspectionContext(origin: origin, grant: grant, worker: self)))
         case .route(let number, nil): routes[number] = nil
         case .route(let number, let route?):
             guard let known = routes[number] else {
                 routes[number] = BalancedRoute(route)
                 return
             }
-            known.balancer.adopt(route)
+            known.balancer.updateRoute(route)
             for connection in connections.values where connection.pool.route === known {
                 schedule(connection)
             }
         case .balance(let stream, let number):
-            guard let route = routes[number] else { throw HTTPFrame.Malformed() }
+            guard let route = routes[number] else { throw HTTPFrame.MalformedFrameError() }
             add(
                 HTTPConnection(
                     UpstreamPool(for: makePipe(stream), route: route, worker: self), inspection: nil))

@@ -19,7 +19,9 @@ final class BalancedRoute {
 
     init(_ route: RequestRoute) { balancer = RequestBalancer(route) }
 
-    fileprivate var sparesMaximum: Int { connectionCount < balancer.openCount ? balancer.openCount - 1 : 0 }
+    fileprivate var sparesMaximum: Int {
+        connectionCount < balancer.openInstanceCount ? balancer.openInstanceCount - 1 : 0
+    }
 }
 
 final class Upstream {
@@ -39,8 +41,8 @@ final class Upstream {
 
     /// Whether the upstream can take another request. An HTTP/1 connection with unsolicited input can't, because it would be
     /// mistaken for the next response.
-    fileprivate var takesRequests: Bool {
-        !pipe.hasEnded && (endpoint?.takesStreams ?? (requestCount == 0 || !pipe.hasInput))
+    fileprivate var acceptsRequests: Bool {
+        !pipe.hasEnded && (endpoint?.acceptsNewStreams ?? (requestCount == 0 || !pipe.hasInput))
     }
 }
 
@@ -83,14 +85,14 @@ final class UpstreamPool {
         spareCount = count
     }
 
-    private func count(_ upstream: Upstream, at link: LinkID?) {
+    private func attribute(_ upstream: Upstream, at link: LinkID?) {
         guard upstream.countedLink != link else { return }
         route?.balancer.moveConnection(from: upstream.countedLink, to: link)
         upstream.countedLink = link
     }
 
     /// Opens an upstream before the first request, so that the program's refusals and timeouts apply as they would without balancing.
-    func start() { if latest == nil { _ = restart() } }
+    func start() { if latest == nil { _ = openNewUpstream() } }
 
     func hasAlternative(to upstream: Upstream) -> Bool {
         upstream.pipe.isOpened && route?.balancer.hasOpenInstance(besides: upstream.pipe.link) == true
@@ -99,9 +101,10 @@ final class UpstreamPool {
     /// Opens a new upstream to an instance chosen by the balancer.
     ///
     /// - Parameter failed: an upstream whose instance never responded, which counts as a failed request.
-    func restart(insteadOf failed: Upstream? = nil) -> Upstream {
-        var ticket: RequestBalancer.Ticket? = route?.balancer.start(on: failed?.pipe.link, at: worker.now)
-        settle(&ticket, .failed)
+    func openNewUpstream(insteadOf failed: Upstream? = nil) -> Upstream {
+        var ticket: RequestBalancer.PendingRequest? = route?.balancer.startRequest(
+            on: failed?.pipe.link, at: worker.now)
+        finishTicket(&ticket, .failed)
         let link: LinkID? = route?.balancer.choose(
             for: .newConnection, avoiding: failed?.pipe.link, at: worker.now)
         let upstream: Upstream = open(preferring: link)
@@ -112,7 +115,7 @@ final class UpstreamPool {
     private func open(preferring link: LinkID?) -> Upstream {
         let upstream = Upstream(worker.openUpstream(for: caller, preferred: link))
         upstreams.append(upstream)
-        count(upstream, at: link)
+        attribute(upstream, at: link)
         deadline = nil
         return upstream
     }
@@ -120,8 +123,10 @@ final class UpstreamPool {
     // MARK: Requests
 
     /// Returns the upstream for the next request, or nil if the connection to the program accepts no more requests.
-    func choose(insteadOf failed: Upstream? = nil) -> (upstream: Upstream, ticket: RequestBalancer.Ticket?)? {
-        guard let route else { return upstreams.first(where: \.takesRequests).map { ($0, nil) } }
+    func choose(insteadOf failed: Upstream? = nil) -> (
+        upstream: Upstream, ticket: RequestBalancer.PendingRequest?
+    )? {
+        guard let route else { return upstreams.first(where: \.acceptsRequests).map { ($0, nil) } }
         let now: MonotonicTime = worker.now
         var (link, found): (LinkID?, Upstream?)
         if let latest, latest.requestCount == 0, isUsable(latest),
@@ -131,7 +136,7 @@ final class UpstreamPool {
         } else {
             if spareCount > 0 { closeUnused() }
             let mayAdd: Bool = isMultiplexed || route.spareCount < route.sparesMaximum
-            let need: RequestBalancer.Need =
+            let need: RequestBalancer.SelectionContext =
                 mayAdd
                 ? .request
                 : .requestNear(
@@ -144,18 +149,18 @@ final class UpstreamPool {
             }
         }
         let upstream: Upstream = found ?? open(preferring: link)
-        count(upstream, at: upstream.pipe.link)
+        attribute(upstream, at: upstream.pipe.link)
         upstream.requestCount += 1
         upstream.usedAt = now
         latest = upstream
-        return (upstream, route.balancer.start(on: upstream.pipe.link, at: now))
+        return (upstream, route.balancer.startRequest(on: upstream.pipe.link, at: now))
     }
 
     /// The upstream that represents the program while no request is in progress.
     var current: Upstream? { upstreams.first { $0 === latest } ?? upstreams.last }
 
-    func settle(_ ticket: inout RequestBalancer.Ticket?, _ result: RequestBalancer.Result) {
-        if let ticket = ticket.take() { route?.balancer.finish(ticket, result, at: worker.now) }
+    func finishTicket(_ ticket: inout RequestBalancer.PendingRequest?, _ result: RequestBalancer.Result) {
+        if let ticket = ticket.take() { route?.balancer.finishRequest(ticket, result, at: worker.now) }
     }
 
     /// Reports to the sidecar that a request timed out in the queue. `request` is formatted as in flow records.
@@ -169,22 +174,22 @@ final class UpstreamPool {
     func isWorthRetrying(after upstream: Upstream) -> Bool {
         guard let balancer = route?.balancer, upstream.pipe.isOpened, !caller.hasEnded else { return false }
         return upstream.requestCount > 1 || balancer.hasOpenInstance(besides: upstream.pipe.link)
-            || hasLeft(upstream)
+            || isInstanceRemoved(upstream)
     }
 
     /// Returns whether the upstream's host has stopped responding while another instance is available.
-    func isStranded(_ upstream: Upstream) -> Bool {
+    func shouldFailOver(_ upstream: Upstream) -> Bool {
         guard let route, upstream.pipe.isOpened, route.balancer.state(of: upstream.pipe.link) == .unresponsive
         else { return false }
         return route.balancer.hasOpenInstance(besides: nil) && !caller.hasEnded
     }
 
-    private func hasLeft(_ upstream: Upstream) -> Bool {
+    private func isInstanceRemoved(_ upstream: Upstream) -> Bool {
         upstream.pipe.isOpened && route?.balancer.state(of: upstream.pipe.link) == nil
     }
 
     private func isUsable(_ upstream: Upstream) -> Bool {
-        upstream.pipe.connection != nil && upstream.takesRequests && !hasLeft(upstream)
+        upstream.pipe.connection != nil && upstream.acceptsRequests && !isInstanceRemoved(upstream)
     }
 
     // MARK: Closing
@@ -211,7 +216,7 @@ final class UpstreamPool {
     }
 
     func remove(_ upstream: Upstream) {
-        count(upstream, at: nil)
+        attribute(upstream, at: nil)
         upstreams.removeAll { $0 === upstream }
         wasLastReset = upstream.pipe.isReset
         upstream.endpoint.take()?.close()
@@ -221,7 +226,7 @@ final class UpstreamPool {
             !upstream.pipe.isOpened
             || upstream.requestCount == 0
                 && route?.balancer.hasOpenInstance(besides: upstream.pipe.link) != true
-        let isReplaced: Bool = hasLeft(upstream) && !upstream.pipe.hasEnded
+        let isReplaced: Bool = isInstanceRemoved(upstream) && !upstream.pipe.hasEnded
         deadline =
             worker.now + (isReplaced ? Self.replacedTimeout : isRefused ? .seconds(0) : Self.closedTimeout)
     }
@@ -229,7 +234,7 @@ final class UpstreamPool {
     var isExpired: Bool { deadline.map { $0 <= worker.now } ?? false }
 
     /// Returns whether an idle caller's connection should stay open. If not, and its last upstream was reset, it is reset too.
-    func keepsIdleCaller() -> Bool {
+    func shouldKeepIdleCaller() -> Bool {
         closeUnused()
         if isExpired, wasLastReset { caller.reset() }
         return !isExpired

@@ -11,12 +11,12 @@ struct FlowMetricsTests {
     @Test("a flow counts when it opens and when it closes, its bytes as they move")
     func flow() throws {
         var metrics = FlowMetrics()
-        metrics.count(record(.open))
+        metrics.record(record(.open))
         let live = metrics.totals(with: [record(.open, sent: 5, received: 7)])
         #expect(live.count == 1)
         #expect(live[0].totals.opened == 1 && live[0].totals.closed == 0)
         #expect(live[0].totals.sent == 5 && live[0].totals.received == 7)
-        metrics.count(record(.close, sent: 10, received: 20, reason: .finished))
+        metrics.record(record(.close, sent: 10, received: 20, reason: .finished))
         let closed = metrics.totals(with: [])
         #expect(closed[0].totals.closed == 1 && closed[0].totals.sent == 10)
         #expect(metrics.cuts.isEmpty)
@@ -25,10 +25,10 @@ struct FlowMetricsTests {
     @Test("cuts count by reason, and refusals apart from them")
     func cuts() {
         var metrics = FlowMetrics()
-        metrics.count(record(.close, reason: .policy))
-        metrics.count(record(.close, reason: .workloadReset))
-        metrics.count(record(.refused, reason: .workloadRefused))
-        metrics.count(record(.denied, reason: .policy))
+        metrics.record(record(.close, reason: .policy))
+        metrics.record(record(.close, reason: .workloadReset))
+        metrics.record(record(.refused, reason: .workloadRefused))
+        metrics.record(record(.denied, reason: .policy))
         #expect(metrics.cuts == [.policy: 1])
         #expect(metrics.refused == [.workloadRefused: 1])
         #expect(metrics.denied == 1)
@@ -37,10 +37,10 @@ struct FlowMetricsTests {
     @Test("pairs past the limit count together, as other")
     func limit() {
         var metrics = FlowMetrics()
-        for number in 0..<Limits.metricSeriesMaximum { metrics.count(record(.open, peer: "p\(number)")) }
+        for number in 0..<Limits.metricSeriesMaximum { metrics.record(record(.open, peer: "p\(number)")) }
         #expect(metrics.totals.count == Limits.metricSeriesMaximum)
-        metrics.count(record(.open, peer: "more"))
-        metrics.count(record(.open, peer: "and more"))
+        metrics.record(record(.open, peer: "more"))
+        metrics.record(record(.open, peer: "and more"))
         #expect(metrics.totals.count == Limits.metricSeriesMaximum + 1)
         #expect(metrics.totals[.init(overflow: .outbound)]?.opened == 2)
     }

@@ -41,7 +41,7 @@ import Transport
         #expect(change.flows.count == Limits.policyChangeFlowsMaximum)
         for (seconds, isCaused) in [(2, false), (3, true), (5, true), (7, true), (8, false)] {
             let time = MonotonicTime(nanoseconds: UInt64(seconds) * 1_000_000_000)
-            #expect(change.causes(endAt: time) == isCaused, "\(seconds) s")
+            #expect(change.isCauseOfClose(endAt: time) == isCaused, "\(seconds) s")
         }
         #expect(change.duration == .milliseconds(UInt64(Limits.policyChangeFlowsMaximum)))
     }

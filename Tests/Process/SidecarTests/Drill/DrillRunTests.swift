@@ -18,7 +18,7 @@ struct DrillRunTests {
                 var run: DrillRun?
                 let events = try SocketEvents(eventLoop: loop)
                 run = try DrillRun(samples: 20, on: events) { outcome in
-                    events.end()
+                    events.stopDispatching()
                     promise.succeed(outcome)
                     run = nil
                 }

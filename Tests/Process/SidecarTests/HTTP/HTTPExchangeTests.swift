@@ -80,7 +80,7 @@ struct HTTPExchangeTests {
     func pipelining(step: Int) {
         let exchange = HTTPExchange()
         exchange.ask(Self.get + "PUT /ok/1 HTTP/1.1|Content-Length: 3||abc" + Self.get, step: step)
-        exchange.callerEnded()
+        exchange.handleCallerEOF()
         #expect(exchange.statuses == [] && exchange.programEnding == nil)
         for _ in 0..<2 { exchange.answer(Self.ok, step: step) }
         #expect(exchange.statuses == ["200", "403", "200"] && exchange.programEnding == .finish)
@@ -230,9 +230,9 @@ struct HTTPExchangeTests {
         let exchange = HTTPExchange()
         exchange.ask(Self.get)
         exchange.answer(response)
-        exchange.adopt(RequestGrant(caller: "a/b", rules: try RequestRule.list(["* /ok/1"])))
+        exchange.updateGrant(RequestGrant(caller: "a/b", rules: try RequestRule.list(["* /ok/1"])))
         #expect(!exchange.isClosed)
-        exchange.adopt(RequestGrant(caller: "a/b", rules: []))
+        exchange.updateGrant(RequestGrant(caller: "a/b", rules: []))
         #expect(
             exchange.programEnding == .reset
                 && exchange.events.contains(.refused(request: "GET /ok/1", .noRule)))

@@ -77,7 +77,7 @@ struct PeerAcceptorTests {
         let flight = flight()
         // Before there are keys it waits.
         let early = try connected(sending: flight)
-        try acceptor.use(keys)
+        try acceptor.setKeys(keys)
         #expect(try await admits(1))
         var bytes = [UInt8](repeating: 0, count: 200)
         #expect(recv(try #require(admitted.first), &bytes, 200, 0) == flight.count)
@@ -93,7 +93,7 @@ struct PeerAcceptorTests {
     @Test("a wrong tag, other bytes and a flight that came before are closed without an answer")
     func refuses() async throws {
         defer { acceptor.close() }
-        try acceptor.use(keys)
+        try acceptor.setKeys(keys)
         let flight = flight()
         let first = try connected(sending: flight)
         #expect(try await admits(1))
@@ -109,7 +109,7 @@ struct PeerAcceptorTests {
     @Test("when silent connections exceed the slots the oldest is closed, and a peer that speaks is admitted")
     func silent() async throws {
         defer { acceptor.close() }
-        try acceptor.use(keys)
+        try acceptor.setKeys(keys)
         let outsiders = try (0..<3).map { _ in try connected() }
         #expect(isClosed(outsiders[0]))
         #expect(send(outsiders[1], flight(), FirstFlightGate.byteCount, 0) == FirstFlightGate.byteCount)
@@ -122,13 +122,13 @@ struct PeerAcceptorTests {
     @Test("connections are refused while the event loop's queue is full, and admitted again once it has room")
     func full() async throws {
         defer { acceptor.close() }
-        try acceptor.use(keys)
+        try acceptor.setKeys(keys)
         var open: [Int32] = []
         for _ in 0..<3 { open.append(try connected(sending: flight())) }
         #expect(try await admits(3))
         let beyond = try connected(sending: flight())
         #expect(isClosed(beyond))
-        acceptor.taken()
+        acceptor.releasePendingSlot()
         open += [beyond, try connected(sending: flight())]
         #expect(try await admits(4))
         for connection in open { close(connection) }
@@ -144,14 +144,14 @@ struct PeerAcceptorTests {
             var pair: [Int32] = [-1, -1]
             try #require(socketpair(AF_UNIX, Int32(SOCK_STREAM.rawValue), 0, &pair) == 0)
             #expect(send(pair[1], bytes, bytes.count, 0) == bytes.count)
-            #expect(Socket.give(pair[0], over: ends[1]))
+            #expect(Socket.sendDescriptor(pair[0], over: ends[1]))
             close(pair[0])
             return pair[1]
         }
         // Before the thread runs, and after.
-        acceptor.take(from: ends[0])
+        acceptor.receiveConnections(from: ends[0])
         let early = try give(flight())
-        try acceptor.use(keys)
+        try acceptor.setKeys(keys)
         #expect(try await admits(1))
         let wrong = try give(flight(tagged: false))
         #expect(isClosed(wrong))
@@ -165,7 +165,7 @@ struct PeerAcceptorTests {
 
     @Test("at its end silent connections are closed, and nobody comes in")
     func end() throws {
-        try acceptor.use(keys)
+        try acceptor.setKeys(keys)
         let silent = try connected()
         acceptor.close()
         #expect(isClosed(silent))

@@ -13,7 +13,7 @@ struct HostResolverTests {
         let (stall, answer) = (DispatchSemaphore(value: 0), loop.makePromise(of: String.self))
         defer { stall.signal() }
         loop.execute {
-            HostResolver(loop: loop, timeout: .milliseconds(10)).ask(
+            HostResolver(loop: loop, timeout: .milliseconds(10)).runOnThread(
                 {
                     stall.wait()
                     return "answered"

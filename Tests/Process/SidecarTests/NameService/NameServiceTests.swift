@@ -61,23 +61,23 @@ struct NameServiceTests {
 
     @Test("the askers of a closed connection are forgotten")
     func closedConnection() throws {
-        var waiting = WaitingQuestions<Int>()
-        let connection = WaitingQuestions<Int>.Origin.connection(ObjectIdentifier(NameFixture.self))
+        var waiting = PendingDNSQueries<Int>()
+        let connection = PendingDNSQueries<Int>.Origin.connection(ObjectIdentifier(NameFixture.self))
         let message = try DNSQuestion(reading: NameFixture.question)
         let question = NameQuestion(kind: .a, name: "web.mesh")
         _ = waiting.add(question, of: .init(origin: connection, message: message, reply: 1))
         _ = waiting.add(question, of: .init(origin: .datagram(nil), message: message, reply: 2))
-        waiting.removeAskers(from: connection)
+        waiting.removeClients(from: connection)
         #expect(waiting.askerCount == 1)
-        #expect(waiting.take(QueryID(number: 1)).map(\.reply) == [2])
+        #expect(waiting.complete(QueryID(number: 1)).map(\.reply) == [2])
     }
 
     @Test("a malformed query gets FORMERR, or is dropped if it has no header")
     func malformed() throws {
         let fixture = NameFixture()
-        fixture.service.received([1, 2, 3], .stream(fixture.channel))
+        fixture.service.handleQuery([1, 2, 3], .stream(fixture.channel))
         #expect(try fixture.channel.readOutbound(as: ByteBuffer.self) == nil)
-        fixture.service.received(Array(NameFixture.question.prefix(14)), .stream(fixture.channel))
+        fixture.service.handleQuery(Array(NameFixture.question.prefix(14)), .stream(fixture.channel))
         let answer = try #require(try fixture.channel.readOutbound(as: ByteBuffer.self))
         #expect(Array(answer.readableBytesView)[5] & 0x0F == DNSCode.formatError)
         #expect(fixture.asked.isEmpty)
@@ -119,14 +119,14 @@ private final class NameFixture {
     init() {
         channel = EmbeddedChannel()
         service = NameService(loop: channel.eventLoop) { [unowned self] in asked.append(($0, $1)) }
-        try! channel.pipeline.syncOperations.addHandler(StreamQuestions(service))
+        try! channel.pipeline.syncOperations.addHandler(TCPQueryHandler(service))
     }
 
     /// Asks for the address of a name with one label, by UDP.
     func ask(_ label: String, fromPort port: UInt16) {
         let message =
             NameFixture.question.prefix(12) + [UInt8(label.utf8.count)] + label.utf8 + [0, 0, 1, 0, 1]
-        service.received(
+        service.handleQuery(
             Array(message),
             .frames(Endpoint(IPAddress(v4: 1), port)) { [unowned self] in answers.append((port, $0[3] & 0x0F))
             })

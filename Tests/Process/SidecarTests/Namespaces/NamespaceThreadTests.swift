@@ -82,7 +82,7 @@ struct NamespaceThreadTests {
             kinds.append(twin)
         }
         for kind in kinds {
-            for _ in 0..<Limits.blankSocketsMaximum * 3 { close(try fixture.thread.take(kind)) }
+            for _ in 0..<Limits.blankSocketsMaximum * 3 { close(try fixture.thread.takeSocket(kind)) }
         }
         close(fixture.launcher)
     }
@@ -90,7 +90,7 @@ struct NamespaceThreadTests {
     @Test("a socket before the namespaces are there is refused")
     func early() throws {
         let fixture = try NamespaceFixture()
-        #expect(throws: SystemError.self) { try fixture.thread.take(.meshTCP) }
+        #expect(throws: SystemError.self) { try fixture.thread.takeSocket(.meshTCP) }
         close(fixture.launcher)
     }
 

@@ -73,7 +73,7 @@ struct DatagramTests {
             let address = IPAddress(v4: 0x7F00_0001)
             try await fixture.run { state in
                 state.listener = DatagramListener(Endpoint(address, 1), owner: state) { _, _ in }
-                state.listener?.received(ByteBuffer(string: "one"), from: Endpoint(address, 2))
+                state.listener?.handleDatagram(ByteBuffer(string: "one"), from: Endpoint(address, 2))
                 state.listener = nil
             }
             try await fixture.run { $0.outbound?.receiveReset(.shutdown) }
@@ -171,7 +171,7 @@ struct DatagramTests {
             #expect(await fixture.eventually { $0.beganCount == 1 })
             try await fixture.run { state in
                 state.joinOutbound()
-                state.outbound?.datagramsFollow(ofPort: other.port)
+                state.outbound?.setDatagramPort(ofPort: other.port)
                 state.outbound?.receiveDatagram(ByteBuffer(string: "answer"))
                 state.outbound?.receiveComplete()
             }
@@ -200,12 +200,12 @@ struct DatagramTests {
             second.send("from another", to: source)
             #expect(await fixture.eventually { $0.link.ports == [other.port] })
             try await fixture.run { state in
-                state.inbound?.datagramsFollow(ofPort: other.port)
+                state.inbound?.setDatagramPort(ofPort: other.port)
                 state.receiveInbound("there")
                 // A port that never answered isn't opened by this.
-                state.inbound?.datagramsFollow(ofPort: 9)
+                state.inbound?.setDatagramPort(ofPort: 9)
                 state.receiveInbound("nowhere")
-                state.inbound?.datagramsFollow(ofPort: asked.port)
+                state.inbound?.setDatagramPort(ofPort: asked.port)
                 state.receiveInbound("here")
             }
             #expect(second.receive() == "there" && service.receive() == "here")
@@ -331,7 +331,7 @@ struct DatagramFixture {
 
     func end() async throws {
         close(namespaces.launcher)
-        try await run { $0.events.end() }
+        try await run { $0.events.stopDispatching() }
         try await group.shutdownGracefully()
     }
 }

@@ -18,7 +18,7 @@ struct RecordWriterTests {
     func writer() throws {
         try Bench.with { bench in
             let writer = bench.writer()
-            writer.renew(bench.credential(1))
+            writer.updateCredential(bench.credential(1))
             for number in 0..<1000 { writer.append(bench.record(UInt64(number))) }
             #expect(writer.close(atMost: .seconds(30)))
             let lines = try bench.lines()
@@ -50,7 +50,7 @@ struct RecordWriterTests {
                 file.write([bench.record(2)], signer: &signer, isLast: true, at: bench.now).signatures == 1)
             let lines = try bench.lines()
             #expect(lines.count == 4)
-            for (place, mark, credential) in [(0, RecordSignature.Mark.begin, first), (3, .end, second)] {
+            for (place, mark, credential) in [(0, RecordSignature.Occasion.begin, first), (3, .end, second)] {
                 let chain =
                     place == 0
                     ? [UInt8](repeating: 0, count: 32)
@@ -107,8 +107,8 @@ struct RecordWriterTests {
             // A directory where the file should be refuses every write.
             try #require(mkdir(bench.path, 0o700) == 0)
             let writer = bench.writer { isPressed in told.withLock { $0.append(isPressed) } }
-            writer.renew(bench.credential(1))
-            writer.begin()
+            writer.updateCredential(bench.credential(1))
+            writer.openEagerly()
             for number in 0..<10 { writer.append(bench.record(UInt64(number))) }
             try await eventually { told.withLock { $0 } == [true] }
             #expect(writer.counts.written == 0 && writer.counts.failed == 0)
@@ -129,7 +129,7 @@ struct RecordWriterTests {
         try await Bench.withAsync { bench in
             try #require(mkdir(bench.path, 0o700) == 0)
             let writer = bench.writer()
-            writer.renew(bench.credential(1))
+            writer.updateCredential(bench.credential(1))
             let room = Limits.recordQueueMaximum
             for number in 0..<(room + 5) { writer.append(bench.record(UInt64(number))) }
             #expect(writer.counts.dropped == 5)

@@ -103,7 +103,7 @@ struct ScriptClientTests {
             starter: Stage([Self.say(Self.message("F", why)), Self.say(Self.message("F", why))])
         ) { _, _ in }
         #expect(run(client) == "-ERR \(why)\r\n")
-        #expect(client.problem(of: ByteString("x")) == why)
+        #expect(client.validationError(of: ByteString("x")) == why)
     }
 
     @Test(

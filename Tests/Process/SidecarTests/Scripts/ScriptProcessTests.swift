@@ -210,8 +210,9 @@ struct ScriptProcessTests {
     @Test("an error names its script and line; one that can't be compiled says why")
     func errors() {
         #expect(run("local x = nil\nreturn x.y").contains("user_script:2"))
-        #expect(client.problem(of: ByteString("return !"))?.contains("Error compiling script") == true)
-        #expect(client.problem(of: ByteString("return 1")) == nil)
+        #expect(
+            client.validationError(of: ByteString("return !"))?.contains("Error compiling script") == true)
+        #expect(client.validationError(of: ByteString("return 1")) == nil)
     }
 
     @Test("the process has an empty root, no rights, and a filter of its system calls")

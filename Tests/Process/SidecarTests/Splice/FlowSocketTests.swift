@@ -23,7 +23,7 @@ struct FlowSocketTests {
             #expect(await splice.eventually { $0.link.isFinished })
             await splice.run { $0.receive("more") }
             #expect(splice.workload.receive(4) == "more")
-            await splice.run { $0.flow.receiveEnd() }
+            await splice.run { $0.flow.receiveEndOfStream() }
             #expect(splice.workload.receive(1) == "")
             #expect(await splice.eventually { $0.ended == .finished })
         }
@@ -33,7 +33,7 @@ struct FlowSocketTests {
     func peerEndsFirst() async throws {
         try await withSplice { splice in
             await splice.join()
-            await splice.run { $0.flow.receiveEnd() }
+            await splice.run { $0.flow.receiveEndOfStream() }
             #expect(splice.workload.receive(1) == "")
             splice.workload.send("late")
             #expect(await splice.eventually { $0.link.sent == Array("late".utf8) })
@@ -57,7 +57,7 @@ struct FlowSocketTests {
     func workloadResetsAfterPeerEnded() async throws {
         try await withSplice { splice in
             await splice.join()
-            await splice.run { $0.flow.receiveEnd() }
+            await splice.run { $0.flow.receiveEndOfStream() }
             #expect(splice.workload.receive(1) == "")
             splice.workload.abort()
             #expect(await splice.eventually { $0.ended == .workloadReset && !$0.link.isFinished })
@@ -138,7 +138,7 @@ struct FlowSocketTests {
             await splice.join()
             await splice.run {
                 $0.receive(String(repeating: "z", count: 16 << 20))
-                $0.flow.receiveEnd()
+                $0.flow.receiveEndOfStream()
                 $0.flow.receiveReset(.sessionLost)
             }
             #expect(splice.workload.receiveAll().count == 16 << 20)
@@ -187,7 +187,7 @@ struct FlowSocketTests {
         try await withSplice { splice in
             await splice.run { $0.link.room = 1 }
             await splice.join()
-            await splice.run { $0.flow.receiveEnd() }
+            await splice.run { $0.flow.receiveEndOfStream() }
             #expect(splice.workload.receive(1) == "")
             splice.workload.send("last")
             splice.workload.shutDownOutput()
@@ -206,7 +206,7 @@ struct FlowSocketTests {
             for _ in 0..<16 { await splice.run { $0.receive(block) } }
             let credit = await splice.run { $0.link.consumedByteCount }
             #expect(credit < 16 << 20)
-            await splice.run { $0.flow.receiveEnd() }
+            await splice.run { $0.flow.receiveEndOfStream() }
             #expect(splice.workload.receiveAll().count == 16 << 20)
             #expect(await splice.eventually { $0.link.consumedByteCount == 16 << 20 })
         }
@@ -219,7 +219,7 @@ struct FlowSocketTests {
             let block = String(repeating: "y", count: 8 << 20)
             await splice.run {
                 $0.receive(block)
-                $0.flow.receiveEnd()
+                $0.flow.receiveEndOfStream()
             }
             splice.workload.send("bye")
             splice.workload.shutDownOutput()

@@ -35,7 +35,7 @@ final class RecordingLink: StreamLink {
     }
     func finish(_ stream: StreamID) { isFinished = true }
     func reset(_ stream: StreamID, _ reason: CloseReason) { resetReason = reason }
-    func consumed(_ count: Int, on stream: StreamID) { consumedByteCount += count }
+    func reportConsumed(_ count: Int, on stream: StreamID) { consumedByteCount += count }
     func send(_ frame: ControlFrame) {}
     func isAccepted(_ stream: StreamID) -> Bool { isAccepted }
     func queuedByteCount(on stream: StreamID) -> Int { 0 }
@@ -52,7 +52,7 @@ final class SpliceState: FlowOwner {
         events = try SocketEvents(eventLoop: loop)
         Socket.resetOnClose(socket)
         flow = FlowSocket(socket, handle: FlowHandle(number: 1), owner: self, events: events)
-        flow.begin()
+        flow.startWatching()
     }
 
     func receive(_ text: String) {
@@ -117,7 +117,7 @@ struct SpliceFixture {
 
     func end() async {
         workload.close()
-        await run { $0.events.end() }
+        await run { $0.events.stopDispatching() }
         await state.end()
     }
 }

@@ -178,7 +178,7 @@ private final class LentState {
         func write(_ bytes: ByteBuffer, on stream: StreamID) -> Bool { true }
         func writeDatagram(_ bytes: ByteBuffer, on stream: StreamID, port: UInt16?) {}
         func finish(_ stream: StreamID) {}
-        func consumed(_ count: Int, on stream: StreamID) {}
+        func reportConsumed(_ count: Int, on stream: StreamID) {}
         func isAccepted(_ stream: StreamID) -> Bool { true }
         func queuedByteCount(on stream: StreamID) -> Int { 0 }
         var finishesStreams: Bool { true }
@@ -231,7 +231,7 @@ private struct LentPair {
     func end() async {
         caller.close()
         callee.close()
-        await run { $0.events.end() }
+        await run { $0.events.stopDispatching() }
         await state.end()
     }
 }

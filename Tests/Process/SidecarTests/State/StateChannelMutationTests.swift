@@ -20,8 +20,8 @@ struct StateChannelMutationTests {
         var frames: [ChildChannel.Frame] = []
         while true {
             let isDone = from.flush()
-            guard to.fill() != .nothing || !isDone else { return frames }
-            while let frame = try to.next() { frames.append(frame) }
+            guard to.readAvailable() != .nothing || !isDone else { return frames }
+            while let frame = try to.nextFrame() { frames.append(frame) }
         }
     }
 
@@ -69,10 +69,10 @@ struct StateChannelMutationTests {
         for pair in pairs { one.add(StateRequest.listen.frame, descriptor: dup(pair.0.descriptor)) }
         #expect(one.flush())
         var count = 0
-        while other.fill() != .nothing {
-            while try other.next() != nil {
+        while other.readAvailable() != .nothing {
+            while try other.nextFrame() != nil {
                 let socket = try #require(other.takeDescriptor())
-                #expect(write(socket, [0], 1) == 1 && pairs[count].1.fill() == .some)
+                #expect(write(socket, [0], 1) == 1 && pairs[count].1.readAvailable() == .some)
                 close(socket)
                 count += 1
             }
@@ -86,7 +86,7 @@ struct StateChannelMutationTests {
         one.add(.init(1, [[UInt8](repeating: 0, count: Limits.childChannelFrameMaximum - 5)]))
         #expect(try frames(from: one, to: other).count == 1)
         one.add(.init(1, [[UInt8](repeating: 0, count: Limits.childChannelFrameMaximum - 4)]))
-        #expect(throws: ChildChannel.Malformed.self) { try frames(from: one, to: other) }
+        #expect(throws: ChildChannel.MalformedFrameError.self) { try frames(from: one, to: other) }
     }
 
     @Test("no damage to the state's reports ends the sidecar")

@@ -69,7 +69,9 @@ struct SpanExporterTests {
         let source = SpanSource(
             workload: try WorkloadName(namespace: "a", name: "b"), version: "1",
             instance: InstanceID([UInt8](repeating: 1, count: 16))!)
-        #expect(Array(request[end.upperBound...]) == FlowSpans.request([record(1), record(2)], from: source))
+        #expect(
+            Array(request[end.upperBound...])
+                == FlowSpans.encodeExportRequest([record(1), record(2)], from: source))
     }
 
     @Test("spans that a collector rejects are dropped, but stay queued if it is busy, silent or broken")

@@ -103,7 +103,7 @@ package struct MeetingWorld {
         nodes[index].sequence = 0
         nodes[index].topics = HostTopics()
         hand(.trust(domain.bundle, domain.discoveryKey), to: index)
-        hand(.saved((try? SavedMemory.list(old.savedMemories).memories) ?? []), to: index)
+        hand(.saved((try? SavedInstanceRecord.decodeList(old.savedMemories).memories) ?? []), to: index)
         if let saved = old.savedHosts { hand(.savedHosts(saved), to: index) }
         let run = nodes[index].run
         for event in [Event.look(index, run: run), .announce(index, run: run), .renew(index, run: run)] {

@@ -338,11 +338,11 @@ struct PolicyCase {
                 + other.listedServedPorts
         }
         let now = Now(monotonic: MonotonicTime(nanoseconds: 0), wall: WallTime(seconds: 0))
-        let from = DecisionPreview.End(configuration: own, standing: nil)
-        let to = DecisionPreview.End(configuration: other, standing: nil)
-        return DecisionPreview.caller(from, calls: other.workload, knownAs: nil, port: port, at: now)
+        let from = DecisionPreview.SidecarInputs(configuration: own, standing: nil)
+        let to = DecisionPreview.SidecarInputs(configuration: other, standing: nil)
+        return DecisionPreview.callerDecision(from, calls: other.workload, knownAs: nil, port: port, at: now)
             .isAllowed
-            && DecisionPreview.callee(to, isCalledBy: own.workload, knownAs: nil, port: port, at: now)
+            && DecisionPreview.calleeDecision(to, isCalledBy: own.workload, knownAs: nil, port: port, at: now)
                 .isAllowed
     }
 }

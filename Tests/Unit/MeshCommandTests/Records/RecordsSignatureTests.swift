@@ -49,7 +49,7 @@ private struct SignedSeries {
     mutating func add(_ count: Int) { for record in RecordFixture.some(count) { add(record) } }
 
     mutating func sign(
-        _ mark: RecordSignature.Mark, at time: WallTime = SignedSeries.start, over other: [UInt8]? = nil,
+        _ mark: RecordSignature.Occasion, at time: WallTime = SignedSeries.start, over other: [UInt8]? = nil,
         instance: InstanceID = SignedSeries.instance
     ) {
         let statement = RecordSignature(

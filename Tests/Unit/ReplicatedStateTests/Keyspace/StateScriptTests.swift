@@ -120,7 +120,7 @@ struct StateScriptTests {
 
 /// Runs each line of a script as a command. A library's lines are `function flags command…`, with `-` for no flags.
 final class LineEngine: ScriptEngine {
-    func problem(of script: ByteString) -> String? { nil }
+    func validationError(of script: ByteString) -> String? { nil }
 
     private func lines(_ code: ByteString) -> [[ByteString]] {
         code.bytes.split(separator: 10).filter { $0.first != UInt8(ascii: "#") }

@@ -111,11 +111,11 @@ import Testing
         let end = leaf.notAfter + Limits.peerClockSkew
         #expect(throws: Never.self) { try verify(bytes, at: end - .milliseconds(1)) }
         #expect(throws: AnnouncementError.certificateOver) { try verify(bytes, at: end) }
-        #expect(announcement.life(under: leaf, at: now) == .seconds(90))
-        #expect(announcement.life(under: leaf, at: end - .seconds(20)) == .seconds(20))
-        #expect(announcement.life(under: leaf, at: end) == .seconds(0))
-        #expect(announcement.life(under: leaf, at: WallTime(milliseconds: .max)) == .seconds(0))
-        #expect(announcement.life(under: leaf, at: WallTime(milliseconds: .min)) == .seconds(90))
+        #expect(announcement.remainingLifetime(under: leaf, at: now) == .seconds(90))
+        #expect(announcement.remainingLifetime(under: leaf, at: end - .seconds(20)) == .seconds(20))
+        #expect(announcement.remainingLifetime(under: leaf, at: end) == .seconds(0))
+        #expect(announcement.remainingLifetime(under: leaf, at: WallTime(milliseconds: .max)) == .seconds(0))
+        #expect(announcement.remainingLifetime(under: leaf, at: WallTime(milliseconds: .min)) == .seconds(90))
     }
 
     @Test("the greater incarnation, then the greater sequence, counts")
@@ -242,10 +242,10 @@ import Testing
         let tombstone = try Tombstone(canonical: bytes)
         #expect(throws: Never.self) { try tombstone.verify(certificate: leaf) }
         #expect(tombstone.notAfter == leaf.notAfter && tombstone.certificateHash == leaf.hash)
-        #expect(try tombstone.buries(announcement(2, 5)) && tombstone.buries(announcement(2, 1)))
-        #expect(try !tombstone.buries(announcement(2, 6)))
-        #expect(try !tombstone.buries(announcement(3, 1)) && !tombstone.buries(announcement(1, 1)))
-        #expect(try !tombstone.buries(announcement(2, 5, seed: 2)))
+        #expect(try tombstone.cancels(announcement(2, 5)) && tombstone.cancels(announcement(2, 1)))
+        #expect(try !tombstone.cancels(announcement(2, 6)))
+        #expect(try !tombstone.cancels(announcement(3, 1)) && !tombstone.cancels(announcement(1, 1)))
+        #expect(try !tombstone.cancels(announcement(2, 5, seed: 2)))
     }
 
     @Test("nobody else's signature, and no flipped bit, buries anything")

@@ -36,14 +36,14 @@ import Testing
 
     private func request(
         at endpoints: [Endpoint]? = nil, number: UInt8 = 1, callee: UInt8 = 1, after milliseconds: Int64 = 0
-    ) -> CallRequest {
-        CallRequest(
-            number: CallNumber([UInt8](repeating: number, count: 16))!, callee: TrustFixture.instance(callee),
+    ) -> CallbackRequest {
+        CallbackRequest(
+            number: CallbackID([UInt8](repeating: number, count: 16))!, callee: TrustFixture.instance(callee),
             endpoints: endpoints ?? [endpoint],
             time: WallTime(milliseconds: now.wall.milliseconds + milliseconds))
     }
 
-    private func sealed(_ request: CallRequest, by name: String = "client") throws -> [UInt8] {
+    private func sealed(_ request: CallbackRequest, by name: String = "client") throws -> [UInt8] {
         try request.sealed(
             to: TrustFixture.exchange(1).publicKey, by: try credential(name, seed: 2, isElsewhere: true),
             ephemeral: TrustFixture.exchange(9))
@@ -138,7 +138,7 @@ import Testing
     func changed() throws {
         let bytes = try sealed(request())
         func opened(_ bytes: [UInt8], _ key: UInt8 = 1) -> Bool {
-            (try? CallRequest.opened(
+            (try? CallbackRequest.opened(
                 bytes, by: [TrustFixture.exchange(key)], trusting: fixture.bundle, at: now.wall)) != nil
         }
         #expect(opened(bytes) && !opened(bytes, 2) && !opened(Array(bytes.dropLast())))
@@ -149,8 +149,8 @@ import Testing
             #expect(!opened(other))
         }
         let outsider = try TrustFixture(seed: 0x30)
-        #expect(throws: CallRefusal.self) {
-            try CallRequest.opened(
+        #expect(throws: CallbackRefusal.self) {
+            try CallbackRequest.opened(
                 bytes, by: [TrustFixture.exchange(1)], trusting: outsider.bundle, at: now.wall)
         }
     }
@@ -182,7 +182,7 @@ import Testing
             ])
         #expect(feed(&table, .neighbourSaid(here, .reach(.request(route)))) == [])
         var last = route
-        last.number = CallNumber([UInt8](repeating: 9, count: 16))!
+        last.number = CallbackID([UInt8](repeating: 9, count: 16))!
         last.hops = 0
         #expect(feed(&table, .neighbourSaid(here, .reach(.request(last)))) == [])
         // Once somebody has told of the callee, only that one is asked.
@@ -196,7 +196,7 @@ import Testing
             &table, .neighbourSaid(there, .announcement(try announcement.signed(by: TrustFixture.signing(5))))
         )
         var next = NodeMessageTests.route
-        next.number = CallNumber([UInt8](repeating: 10, count: 16))!
+        next.number = CallbackID([UInt8](repeating: 10, count: 16))!
         #expect(feed(&table, .message(client, .call(next))).count == 2)
     }
 
@@ -207,7 +207,7 @@ import Testing
             topic: NodeMessageTests.topic, certificate: try fixture.leaf(), incarnation: 1, sequence: 1,
             timeToLive: .seconds(90), endpoints: [endpoint, relay], versions: 1...1)
         #expect(announcement.ownEndpoints == [endpoint, relay] && announcement.relays.isEmpty)
-        announcement.mark(relays: [relay])
+        announcement.set(relays: [relay])
         let read = try Announcement(canonical: try announcement.signed(by: TrustFixture.signing(1)))
         #expect(
             read.ownEndpoints == [endpoint] && read.relays == [relay] && read.endpoints == [endpoint, relay])

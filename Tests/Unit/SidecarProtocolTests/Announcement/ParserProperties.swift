@@ -120,15 +120,15 @@ enum ParserProperties {
     /// The same property for the signed body, which mutations of the whole seldom reach.
     @Sendable static func policyBody(_ bytes: [UInt8]) {
         guard let document = try? PolicyDocument(body: bytes) else { return }
-        precondition(document.body() == bytes && document.impossibleField == nil && document.epoch > 0)
+        precondition(document.body() == bytes && document.firstInvalidField == nil && document.epoch > 0)
         let policy = CompiledPolicy(document, head: .initial(of: document.trustDomain))
         _ = document.problems
         let subject = PolicySubject(try! WorkloadName(namespace: "default", name: "web"))
         for time in [document.issuedAt, WallTime(milliseconds: .min), WallTime(milliseconds: .max)] {
-            let question = PolicyQuestion(from: subject, to: subject, port: ServicePort(80, .tcp))
+            let question = PolicyQuery(from: subject, to: subject, port: ServicePort(80, .tcp))
             let verdict = policy.verdict(question, at: PolicyTime(time))
             precondition(verdict.isAllowed == (verdict.reason == .finished))
-            if let next = policy.boundary(after: time) { precondition(next > time) }
+            if let next = policy.nextTimeBoundary(after: time) { precondition(next > time) }
         }
     }
 

@@ -91,7 +91,7 @@ import Testing
         #expect(sender.missed > 0 && sender.sent + sender.missed == 20)
         #expect(sender.waitingByteCount <= Limits.channelQueueBytesMaximum + 64)
         var heard: [UInt8] = []
-        while let piece = sender.take() {
+        while let piece = sender.takeOutput() {
             heard += try piece.withUnsafeBytes { try receiver.receive($0) }.compactMap(\.text.last)
         }
         #expect(heard == (0..<UInt8(sender.sent)).map { $0 })
@@ -105,7 +105,7 @@ import Testing
         let text = [UInt8](repeating: 1, count: Limits.channelMessageBytesMaximum)
         let channel = [UInt8](repeating: 2, count: Limits.channelNameBytesMaximum)
         #expect(sender.offer(text, to: channel) == .queued)
-        while sender.take() != nil {}
+        while sender.takeOutput() != nil {}
         #expect(sender.offer(text + [1], to: channel) == .missed)
         #expect(sender.offer(text, to: channel + [2]) == .missed)
     }
@@ -114,10 +114,10 @@ import Testing
     func interest() throws {
         var sender = ChannelSender(permitted: ["*"])
         var receiver = ChannelReceiver(wanted: ["a"])
-        try receiver.interest.withUnsafeBytes { try sender.receive($0) }
+        try receiver.subscriptionFrame.withUnsafeBytes { try sender.receive($0) }
         #expect(sender.offer([1], to: bytes("b")) == .unwanted)
-        #expect(receiver.want(["a", "b"]) && !receiver.want(["a", "b"]))
-        try receiver.interest.withUnsafeBytes { try sender.receive($0) }
+        #expect(receiver.setSubscribedPatterns(["a", "b"]) && !receiver.setSubscribedPatterns(["a", "b"]))
+        try receiver.subscriptionFrame.withUnsafeBytes { try sender.receive($0) }
         #expect(sender.offer([1], to: bytes("b")) == .queued)
     }
 }

@@ -10,13 +10,13 @@ struct CutDrillTests {
 
     /// Opens the flows of one round and lets them flow.
     private mutating func flow(_ drill: inout CutDrill, _ count: Int) throws {
-        let step = drill.next(isPermitted: true, at: now)
+        let step = drill.nextStep(isPermitted: true, at: now)
         #expect(step == .open(count))
         for flow in 0..<UInt64(count) {
-            drill.opened(flow)
-            for side in CutDrill.Side.allCases { drill.moved(1, flow: flow, at: side, now) }
+            drill.recordOpen(flow)
+            for side in CutDrill.Side.allCases { drill.recordTransfer(1, flow: flow, at: side, now) }
         }
-        let settled = drill.next(isPermitted: true, at: now)
+        let settled = drill.nextStep(isPermitted: true, at: now)
         #expect(settled == .wait)
         now = now + .milliseconds(5)
     }
@@ -24,25 +24,25 @@ struct CutDrillTests {
     @Test("samples are the time until both ends are cut, in turn from either side")
     mutating func rounds() throws {
         var drill = CutDrill(samples: 10, at: now)
-        let early = drill.next(isPermitted: false, at: now)
+        let early = drill.nextStep(isPermitted: false, at: now)
         #expect(early == .wait)
         for (side, count) in [(CutDrill.Side.caller, 8), (.callee, 2)] {
             try flow(&drill, count)
-            let withdraw = drill.next(isPermitted: true, at: now)
+            let withdraw = drill.nextStep(isPermitted: true, at: now)
             #expect(withdraw == .withdraw(side))
-            drill.withdrew(at: now)
+            drill.recordWithdrawal(at: now)
             for flow in 0..<UInt64(count) {
-                drill.cut(flow, at: side, now + .milliseconds(1))
-                drill.moved(1, flow: flow, at: side.other, now + .milliseconds(2))
-                let open = drill.next(isPermitted: false, at: now)
+                drill.recordCut(flow, at: side, now + .milliseconds(1))
+                drill.recordTransfer(1, flow: flow, at: side.other, now + .milliseconds(2))
+                let open = drill.nextStep(isPermitted: false, at: now)
                 #expect(open == .wait && drill.samples.count == (side == .caller ? 0 : 8))
-                drill.cut(flow, at: side.other, now + .milliseconds(3))
+                drill.recordCut(flow, at: side.other, now + .milliseconds(3))
             }
             now = now + .milliseconds(3)
-            let taken = drill.next(isPermitted: false, at: now)
+            let taken = drill.nextStep(isPermitted: false, at: now)
             #expect(taken == .wait)
             now = now + .milliseconds(10)
-            let after = drill.next(isPermitted: false, at: now)
+            let after = drill.nextStep(isPermitted: false, at: now)
             #expect(after == (side == .caller ? .restore(side) : .finish))
         }
         #expect(drill.samples == [UInt64](repeating: 3_000_000, count: 10))
@@ -53,35 +53,35 @@ struct CutDrillTests {
     mutating func bytesAfter() throws {
         var drill = CutDrill(samples: 1, at: now)
         try flow(&drill, 1)
-        drill.withdrew(at: now)
-        drill.cut(0, at: .caller, now)
-        drill.moved(7, flow: 0, at: .callee, now)
+        drill.recordWithdrawal(at: now)
+        drill.recordCut(0, at: .caller, now)
+        drill.recordTransfer(7, flow: 0, at: .callee, now)
         #expect(drill.bytesAfterCut == 0)
-        drill.moved(7, flow: 0, at: .caller, now)
+        drill.recordTransfer(7, flow: 0, at: .caller, now)
         #expect(drill.bytesAfterCut == 7)
     }
 
     @Test("a step that takes longer than its time fails with its name")
     mutating func timeout() throws {
         var drill = CutDrill(samples: 1, at: now)
-        let never = drill.next(isPermitted: false, at: now + Limits.drillTimeout)
+        let never = drill.nextStep(isPermitted: false, at: now + Limits.drillTimeout)
         #expect(never == .fail("the canary flows were not permitted within 5000 ms"))
         drill = CutDrill(samples: 1, at: now)
         try flow(&drill, 1)
-        drill.withdrew(at: now)
-        let open = drill.next(isPermitted: true, at: now + Limits.drillTimeout)
+        drill.recordWithdrawal(at: now)
+        let open = drill.nextStep(isPermitted: true, at: now + Limits.drillTimeout)
         #expect(open == .fail("the canary flows were not cut at both ends within 5000 ms"))
     }
 
     @Test("a flow that was refused before it moved is opened again")
     mutating func tooEarly() {
         var drill = CutDrill(samples: 1, at: now)
-        _ = drill.next(isPermitted: true, at: now)
-        drill.opened(0)
-        drill.cut(0, at: .caller, now)
-        let step = drill.next(isPermitted: true, at: now)
+        _ = drill.nextStep(isPermitted: true, at: now)
+        drill.recordOpen(0)
+        drill.recordCut(0, at: .caller, now)
+        let step = drill.nextStep(isPermitted: true, at: now)
         #expect(step == .wait)
-        let again = drill.next(isPermitted: true, at: now)
+        let again = drill.nextStep(isPermitted: true, at: now)
         #expect(again == .open(1))
     }
 
@@ -95,10 +95,10 @@ struct CutDrillTests {
 
     @Test("figures are samples of the nearest rank")
     func figures() throws {
-        #expect(DrillFigures([]) == nil)
-        let one = try #require(DrillFigures([5]))
+        #expect(DrillStatistics([]) == nil)
+        let one = try #require(DrillStatistics([5]))
         #expect((one.p50, one.p99, one.maximum) == (5, 5, 5))
-        let many = try #require(DrillFigures((1...1000).reversed()))
+        let many = try #require(DrillStatistics((1...1000).reversed()))
         #expect((many.p50, many.p99, many.maximum, many.samples) == (500, 990, 1000, 1000))
     }
 

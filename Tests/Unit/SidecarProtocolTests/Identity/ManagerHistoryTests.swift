@@ -42,8 +42,10 @@ private struct Manager {
     }
 
     var trust: OrderTrust { OrderTrust(bundle: roots.bundle, revoked: policies.policies.revokedKeyIDs) }
-    var revocations: Set<PolicyRevocation> { Set(policies.policies.standing.flatMap(\.document.revocations)) }
-    var locks: Set<PolicyLock> { Set(policies.policies.standing.flatMap(\.document.locks)) }
+    var revocations: Set<PolicyRevocation> {
+        Set(policies.policies.validPolicies.flatMap(\.document.revocations))
+    }
+    var locks: Set<PolicyLock> { Set(policies.policies.validPolicies.flatMap(\.document.locks)) }
 
     func hasRemoved(_ other: Manager) -> Bool { trust.revoked.contains(other.roots.id) }
 
@@ -51,15 +53,15 @@ private struct Manager {
 
     mutating func signPolicy(at step: Int, _ change: (inout PolicyDocument) -> Void) throws {
         var document =
-            PolicyDocument.joined(policies.policies)
+            PolicyDocument.merged(policies.policies)
             ?? PolicyDocument(
                 trustDomain: roots.bundle.id, epoch: 0, issuedAt: TrustFixture.now, mode: .enforce,
                 unmatched: .configs)
         document.issuedAt = TrustFixture.now + .seconds(UInt64(step))
         change(&document)
-        document.follow(policies.policies, rulesSince: nil)
-        let policy = try document.sealed(by: key, certificate: certificates.policy)
-        #expect(try policies.take(policy, bundle: roots.bundle) == .adopted)
+        document.becomeSuccessor(policies.policies, rulesSince: nil)
+        let policy = try document.signedWithoutValidation(by: key, certificate: certificates.policy)
+        #expect(try policies.accept(policy, bundle: roots.bundle) == .adopted)
     }
 
     mutating func apply(_ subject: PlacementOrder.Subject, at step: Int, clockAhead: UInt64) {
@@ -96,8 +98,8 @@ private struct Manager {
         }
         // An offer that seemed covered counts again once the covering policy has ended.
         for _ in 0..<2 {
-            for policy in other.policies.policies where policies.wants(policy.head) {
-                _ = try? policies.take(policy, bundle: roots.bundle)
+            for policy in other.policies.policies where policies.needsPolicy(policy.head) {
+                _ = try? policies.accept(policy, bundle: roots.bundle)
             }
         }
         guard !hasRemoved(other) else { return }

@@ -177,7 +177,7 @@ struct ManagerRosterTests {
         ) throws -> Bool {
             var manager = KnownHost(name: first.name, issuerKeyID: first.id, at: TrustFixture.now)
             manager.isHere = isHere
-            let rule = Takeover(
+            let rule = TakeoverCheck(
                 hosts: [manager], revoked: revoked, silence: .seconds(600),
                 at: TrustFixture.now + .seconds(seconds))
             return try first.bundle.applying([try host.statement(.takeover, host)], accepts: rule.accepts)

@@ -10,9 +10,9 @@ import Testing
     private static func error(_ weights: [UInt64], callers: Int, flows: (Int) -> Int) -> Double {
         var counts = weights.map { _ in 0 }
         for caller in 0..<callers {
-            var spread = FlowSpread(caller: UInt64(caller))
+            var spread = TrafficSplitSequence(caller: UInt64(caller))
             for _ in 0..<flows(caller) {
-                counts[FlowSpread.position(of: spread.next(), among: weights)!] += 1
+                counts[TrafficSplitSequence.position(of: spread.next(), among: weights)!] += 1
             }
         }
         let all = Double(counts.reduce(0, +))
@@ -33,11 +33,13 @@ import Testing
 
     @Test("a version without a share gets nothing, and without any nobody is chosen")
     func none() {
-        var spread = FlowSpread(at: 7)
+        var spread = TrafficSplitSequence(at: 7)
         #expect(
-            (0..<1_000).allSatisfy { _ in FlowSpread.position(of: spread.next(), among: [0, 3, 0]) == 1 })
-        #expect(FlowSpread.position(of: 5, among: [0, 0]) == nil)
-        #expect(FlowSpread.position(of: .max, among: [1, 1]) == 1)
+            (0..<1_000).allSatisfy { _ in
+                TrafficSplitSequence.position(of: spread.next(), among: [0, 3, 0]) == 1
+            })
+        #expect(TrafficSplitSequence.position(of: 5, among: [0, 0]) == nil)
+        #expect(TrafficSplitSequence.position(of: .max, among: [1, 1]) == 1)
     }
 }
 

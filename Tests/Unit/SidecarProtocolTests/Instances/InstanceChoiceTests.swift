@@ -30,9 +30,9 @@ import Testing
         ) -> Int {
             now = now + pause
             for done in open where done.end <= now {
-                all[done.server].experience.succeeded()
-                all[done.server].experience.answered(after: latency[done.server], at: done.end)
-                all[done.server].experience.end(done.flow)
+                all[done.server].experience.recordSuccess()
+                all[done.server].experience.recordLatency(after: latency[done.server], at: done.end)
+                all[done.server].experience.recordFlowEnd(done.flow)
             }
             open.removeAll { $0.end <= now }
             let picked =
@@ -40,7 +40,7 @@ import Testing
                 ? Int.random(in: 0..<all.count, using: &chances)
                 : Int(InstanceChoice.pick(all, at: now, chances: &chances)!.link.number)
             last += 1
-            all[picked].experience.begin(FlowHandle(number: last), at: now)
+            all[picked].experience.recordFlowStart(FlowHandle(number: last), at: now)
             open.append((now + latency[picked], picked, FlowHandle(number: last)))
             return picked
         }
@@ -91,7 +91,7 @@ import Testing
     func fails() {
         var servers = Servers([1, 1, 1])
         let flow = FlowHandle(number: 1_000_000)
-        func isLeftOut() -> Bool { servers.all[0].experience.isLeftOut(at: servers.now) }
+        func isLeftOut() -> Bool { servers.all[0].experience.isExcluded(at: servers.now) }
         for number in 1...Limits.instanceFailuresMaximum {
             #expect(!isLeftOut())
             let isOut = servers.all[0].experience.failed(flow, "fails", at: servers.now)
@@ -99,16 +99,16 @@ import Testing
         }
         #expect((0..<900).allSatisfy { _ in servers.call() != 0 })
         servers.now = servers.now + Limits.instancePauseFirst
-        servers.all[0].experience.begin(flow, at: servers.now)
+        servers.all[0].experience.recordFlowStart(flow, at: servers.now)
         #expect(isLeftOut(), "one tries it, and no other")
         let isOutAgain = servers.all[0].experience.failed(flow, "fails", at: servers.now)
         #expect(isOutAgain)
-        servers.all[0].experience.end(flow)
+        servers.all[0].experience.recordFlowEnd(flow)
         servers.now = servers.now + Limits.instancePauseFirst
         #expect(isLeftOut(), "the second pause is longer")
         servers.now = servers.now + Limits.instancePauseFirst
         #expect(servers.call() == 0)
-        servers.all[0].experience.succeeded()
+        servers.all[0].experience.recordSuccess()
         #expect(!isLeftOut() && servers.all[0].experience.pause == nil)
     }
 
@@ -120,7 +120,7 @@ import Testing
                 _ = servers.all[index].experience.failed(FlowHandle(number: 9), "fails", at: servers.now)
             }
         }
-        #expect(InstanceChoice.healthy(servers.all, at: servers.now).count == count - count / 2)
+        #expect(InstanceChoice.healthyCandidates(servers.all, at: servers.now).count == count - count / 2)
     }
 
     @Test("a version that has no healthy instance leaves its share to the others")
@@ -133,7 +133,7 @@ import Testing
             servers.all[index].version = VersionPrefix(version)
         }
         func counts() -> [Int] {
-            var (spread, counts) = (FlowSpread(caller: 3), [0, 0, 0, 0])
+            var (spread, counts) = (TrafficSplitSequence(caller: 3), [0, 0, 0, 0])
             for _ in 0..<10_000 {
                 let picked = InstanceChoice.pick(
                     servers.all, split: (split, spread.next()), at: servers.now, chances: &servers.chances)

@@ -17,11 +17,11 @@ struct RequestBalancerTests {
         var (balancer, now, counts) = (RequestBalancer(route), MonotonicTime(nanoseconds: 0), [0, 0, 0])
         for number in 0..<300 {
             let link = balancer.choose(at: now)!
-            let ticket = balancer.start(on: link, at: now)!
+            let ticket = balancer.startRequest(on: link, at: now)!
             counts[Int(link.number)] += 1
             guard let (milliseconds, result) = answer(Int(link.number), number) else { continue }
             now = now + .milliseconds(milliseconds)
-            balancer.finish(ticket, result, at: now)
+            balancer.finishRequest(ticket, result, at: now)
         }
         #expect(balancer.takeSummaries(at: now).map { Int($0.requests) } == counts.filter { $0 > 0 })
         return counts

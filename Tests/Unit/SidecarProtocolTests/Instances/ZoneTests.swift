@@ -29,7 +29,7 @@ import Testing
         let tests = try AnnouncementTests()
         var announcement = tests.announcement()
         #expect(announcement.zone == nil)
-        announcement.mark(zone: Zone("eu-1"))
+        announcement.set(zone: Zone("eu-1"))
         let bytes = try announcement.signed(by: tests.keys)
         #expect(try Announcement(canonical: bytes).zone == Zone("eu-1"))
     }

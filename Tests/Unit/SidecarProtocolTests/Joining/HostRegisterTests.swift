@@ -166,9 +166,9 @@ struct HostRegisterTests {
         _ register: HostRegister, at now: Now, in boot: String = "one", left: Now? = nil
     ) throws -> HostRegister {
         var next = try HostRegister(canonical: register.encoded())
-        let bytes = try #require(register.invitations(in: "one", at: left ?? now))
-        try next.take(invitations: bytes, in: boot, at: now)
-        #expect(next.invitations(in: "one", at: now) != nil)
+        let bytes = try #require(register.encodedInvitations(in: "one", at: left ?? now))
+        try next.load(invitations: bytes, in: boot, at: now)
+        #expect(next.encodedInvitations(in: "one", at: now) != nil)
         return next
     }
 
@@ -214,7 +214,7 @@ struct HostRegisterTests {
     @Test("join tokens can be cancelled, and removing a host invalidates the token that it used")
     func takenBack() throws {
         var register = try invited()
-        register.endInvitations(at: start.monotonic)
+        register.expireAllInvitations(at: start.monotonic)
         #expect(throws: JoinRefusal.late) {
             try register.admit(request(), by: proof, besides: "a", at: start)
         }
@@ -223,7 +223,7 @@ struct HostRegisterTests {
             SHA256.hash(proof), toRun: [], places: 2, for: .seconds(600), at: start.monotonic)
         _ = try register.admit(request(), by: proof, besides: "a", at: start)
         let isRemoved = register.remove("b")
-        #expect(isRemoved && register.invitations(in: "one", at: start) == nil)
+        #expect(isRemoved && register.encodedInvitations(in: "one", at: start) == nil)
         for key: UInt8 in [5, 6] {
             #expect(throws: JoinRefusal.unknown) {
                 try register.admit(request(key: key), by: proof, besides: "a", at: start)
@@ -239,17 +239,17 @@ struct HostRegisterTests {
         let host = try register.admit(request(), by: proof, besides: "a", at: start)
         #expect(host.mayOperate)
         var next = HostRegister()
-        let bytes = try #require(register.invitations(in: "one", at: start))
-        try next.take(invitations: bytes, in: "one", at: start)
+        let bytes = try #require(register.encodedInvitations(in: "one", at: start))
+        try next.load(invitations: bytes, in: "one", at: start)
         #expect(try next.admit(request(), by: proof, besides: "a", at: start) == host)
         #expect(next.hosts == [host])
     }
 
     @Test("a node's secrets are read back from its disk")
     func secrets() throws {
-        let end = InvitationEnd(start.monotonic + .seconds(9), in: "one", at: start)
+        let end = InvitationExpiry(start.monotonic + .seconds(9), in: "one", at: start)
         let saved = [SavedInvitation(JoinTokenTests.secret, until: end)]
-        let read = try SavedInvitation.list(SavedInvitation.encoded(saved))
+        let read = try SavedInvitation.decodeList(SavedInvitation.encoded(saved))
         #expect(read == saved)
         #expect(read[0].end.time(in: "one", at: start) == start.monotonic + .seconds(9))
     }
@@ -260,9 +260,9 @@ struct HostRegisterTests {
         func at(_ seconds: Int64) -> WallTime {
             WallTime(milliseconds: now.milliseconds + sign * seconds * 1000)
         }
-        #expect(JoinRefusal.ofClock(at(30), at: now) == nil)
-        #expect(JoinRefusal.ofClock(at(31), at: now) == .otherClock(milliseconds: sign * 31_000))
-        let words = JoinRefusal.ofClock(at(3600), at: now).map { "\($0)" } ?? ""
+        #expect(JoinRefusal.forClockSkew(at(30), at: now) == nil)
+        #expect(JoinRefusal.forClockSkew(at(31), at: now) == .otherClock(milliseconds: sign * 31_000))
+        let words = JoinRefusal.forClockSkew(at(3600), at: now).map { "\($0)" } ?? ""
         #expect(words.contains("60 minutes \(sign < 0 ? "behind" : "ahead of")"))
     }
 }

@@ -34,7 +34,7 @@ enum JoinProperties {
         var known = KnownHost(
             name: "b", issuerKeyID: [UInt8](repeating: 1, count: 16), version: "1", at: TrustFixture.now)
         known.endpoints = [Endpoint(IPAddress(v4: 1), 2)]
-        _ = knownHosts.saw(known)
+        _ = knownHosts.recordSighting(known)
         var guest = try JoinSession(
             joiningBy: JoinTokenTests.secret, ephemeral: TrustFixture.exchange(1))
         var first = try ManagerFixture(1)
@@ -42,25 +42,27 @@ enum JoinProperties {
         try second.sign(.removal, first, keeping: [second.id])
         let statements = second.bundle.roster.statements.map(\.encoded)
         return statements + [
-            second.bundle.encoded, HostOrder.learn(statements: statements, takeovers: [first.id]).encoded(),
-            HostOrder.end(roots: [first.id], host: "a", keeping: [second.id]).encoded(),
-            BackupLabel(
+            second.bundle.encoded,
+            HostAdminRequest.learn(statements: statements, takeovers: [first.id]).encoded(),
+            HostAdminRequest.end(roots: [first.id], host: "a", keeping: [second.id]).encoded(),
+            HostBackupHeader(
                 made: TrustFixture.now, identity: grant, endpoints: known.endpoints, nodeFile: [1],
                 isShared: true
             ).encoded(),
             JoinRequest(request: request.request, time: request.time, former: fixture.issuer.encoded)
                 .encoded(),
             code.encoded, Array(code.text.utf8), request.encoded(), answer.encoded(),
-            HostOrder.admit(proof: SHA256.hash([]), request).encoded(),
-            HostOrder.invite(proof: SHA256.hash([]), names: [pattern], for: .seconds(1)).encoded(),
+            HostAdminRequest.admit(proof: SHA256.hash([]), request).encoded(),
+            HostAdminRequest.invite(proof: SHA256.hash([]), names: [pattern], for: .seconds(1)).encoded(),
             knownHosts.encoded(),
             CBOR.array([.unsigned(1), .bytes([1]), .bytes([2]), .bytes([3])]).encoded(),
-            HostReply.admitted(answer).encoded(), HostReply.admitted(answer, isLast: true).encoded(),
-            HostOrder.endInvitations.encoded(), HostRegister(hosts: [host]).encoded(),
-            try invited(host).invitations(in: "boot", at: now) ?? [],
+            HostAdminReply.admitted(answer).encoded(),
+            HostAdminReply.admitted(answer, isLast: true).encoded(),
+            HostAdminRequest.endInvitations.encoded(), HostRegister(hosts: [host]).encoded(),
+            try invited(host).encodedInvitations(in: "boot", at: now) ?? [],
             SavedInvitation.encoded([
                 SavedInvitation(
-                    JoinTokenTests.secret, until: InvitationEnd(now.monotonic, in: "boot", at: now))
+                    JoinTokenTests.secret, until: InvitationExpiry(now.monotonic, in: "boot", at: now))
             ]),
             guest.takeOutput(),
         ]
@@ -80,8 +82,8 @@ enum JoinProperties {
     }
 
     @Sendable private static func label(_ bytes: [UInt8]) {
-        guard let label = try? BackupLabel(canonical: bytes) else { return }
-        precondition((try? BackupLabel(canonical: label.encoded())) == label)
+        guard let label = try? HostBackupHeader(canonical: bytes) else { return }
+        precondition((try? HostBackupHeader(canonical: label.encoded())) == label)
     }
 
     @Sendable private static func code(_ bytes: [UInt8]) {
@@ -107,13 +109,13 @@ enum JoinProperties {
     }
 
     @Sendable private static func order(_ bytes: [UInt8]) {
-        guard let order = HostOrder(canonical: bytes) else { return }
-        precondition(HostOrder(canonical: order.encoded()) == order)
+        guard let order = HostAdminRequest(canonical: bytes) else { return }
+        precondition(HostAdminRequest(canonical: order.encoded()) == order)
     }
 
     @Sendable private static func reply(_ bytes: [UInt8]) {
-        guard let reply = try? HostReply(canonical: bytes) else { return }
-        precondition((try? HostReply(canonical: reply.encoded())) == reply)
+        guard let reply = try? HostAdminReply(canonical: bytes) else { return }
+        precondition((try? HostAdminReply(canonical: reply.encoded())) == reply)
     }
 
     @Sendable private static func register(_ bytes: [UInt8]) {
@@ -135,16 +137,16 @@ enum JoinProperties {
 
     @Sendable private static func invitations(_ bytes: [UInt8]) {
         var register = HostRegister()
-        guard (try? register.take(invitations: bytes, in: "boot", at: now)) != nil else { return }
-        guard let again = register.invitations(in: "boot", at: now) else { return }
+        guard (try? register.load(invitations: bytes, in: "boot", at: now)) != nil else { return }
+        guard let again = register.encodedInvitations(in: "boot", at: now) else { return }
         var next = HostRegister()
-        precondition((try? next.take(invitations: again, in: "boot", at: now)) != nil)
-        precondition(next.invitations(in: "boot", at: now) == again)
+        precondition((try? next.load(invitations: again, in: "boot", at: now)) != nil)
+        precondition(next.encodedInvitations(in: "boot", at: now) == again)
     }
 
     @Sendable private static func secrets(_ bytes: [UInt8]) {
-        guard let saved = try? SavedInvitation.list(bytes) else { return }
-        precondition((try? SavedInvitation.list(SavedInvitation.encoded(saved))) == saved)
+        guard let saved = try? SavedInvitation.decodeList(bytes) else { return }
+        precondition((try? SavedInvitation.decodeList(SavedInvitation.encoded(saved))) == saved)
     }
 
     @Sendable private static func knownHosts(_ bytes: [UInt8]) {

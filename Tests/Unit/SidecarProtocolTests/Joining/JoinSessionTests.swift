@@ -84,20 +84,20 @@ struct JoinSessionTests {
             bundle: fixture.bundle, discoveryKey: fixture.discoveryKey, issuer: fixture.issuer)
         for answer in [JoinAnswer.admitted(grant, by: "a"), .refused("no; ask again")] {
             #expect(try JoinAnswer(canonical: answer.encoded()) == answer)
-            let reply = HostReply.admitted(answer)
-            #expect(try HostReply(canonical: reply.encoded()) == reply)
+            let reply = HostAdminReply.admitted(answer)
+            #expect(try HostAdminReply(canonical: reply.encoded()) == reply)
         }
         let pattern = IdentityPattern(namespace: .exactly("shop"), name: .any)
         for order in [
-            HostOrder.invite(proof: SHA256.hash([1]), names: [pattern], for: .seconds(60)),
+            HostAdminRequest.invite(proof: SHA256.hash([1]), names: [pattern], for: .seconds(60)),
             .invite(
                 proof: SHA256.hash([1]), names: [], for: .seconds(60), hosts: Limits.invitationHostsMaximum),
             .admit(proof: SHA256.hash([2]), request), .renewal, .renew(request: [1]), .take(certificate: [2]),
             .remove(host: "b"),
-        ] { #expect(HostOrder(canonical: order.encoded()) == order) }
-        #expect(HostOrder(canonical: IssuerGrant.taken) == nil)
-        for reply in [HostReply.done, .refused("no"), .request([1]), .certificate([2])] {
-            #expect(try HostReply(canonical: reply.encoded()) == reply)
+        ] { #expect(HostAdminRequest(canonical: order.encoded()) == order) }
+        #expect(HostAdminRequest(canonical: IssuerGrant.taken) == nil)
+        for reply in [HostAdminReply.done, .refused("no"), .request([1]), .certificate([2])] {
+            #expect(try HostAdminReply(canonical: reply.encoded()) == reply)
         }
     }
 }

@@ -30,8 +30,8 @@ struct JoinTokenTests {
             let code = try Self.code(places)
             let read = try JoinToken(typed: code.text)
             #expect(read == code && read.addresses == places && read.secret == Self.secret)
-            #expect(read.names(try TrustFixture().bundle))
-            #expect(!read.names(try TrustFixture(seed: 1).bundle))
+            #expect(read.matchesBundle(try TrustFixture().bundle))
+            #expect(!read.matchesBundle(try TrustFixture(seed: 1).bundle))
         }
         #expect(try Self.code(Array(repeating: Self.lan, count: 4)).addresses.count == 3)
         #expect(try Self.code().text.count == 71)
@@ -97,11 +97,11 @@ struct JoinTokenTests {
     func derived() throws {
         let other = try #require(InvitationSecret([UInt8](repeating: 1, count: 16)))
         let own = [
-            Self.secret.tagKey, Self.secret.place.bytes, Self.secret.proof,
+            Self.secret.tagKey, Self.secret.opaqueDomainID.bytes, Self.secret.proof,
             Self.secret.presharedKey.withUnsafeBytes { Array($0) },
         ]
         #expect(Set(own).count == 4)
-        #expect(other.place != Self.secret.place && other.proof != Self.secret.proof)
+        #expect(other.opaqueDomainID != Self.secret.opaqueDomainID && other.proof != Self.secret.proof)
         #expect(InvitationSecret([UInt8](repeating: 1, count: 15)) == nil)
     }
 }

@@ -17,7 +17,7 @@ struct SharedGuestTokenTests {
         -> SharedGuestToken
     {
         var register = GuestRegister()
-        try register.invite(
+        try register.addToken(
             SHA256.hash(secret.proof),
             toRun: [IdentityPattern(parsing: name, namespace: "shop", trustDomain: nil)],
             for: .seconds(1_000), bundle: manager.bundle.encoded + Array(repeating: 0, count: padding),

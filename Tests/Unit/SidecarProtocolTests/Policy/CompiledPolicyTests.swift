@@ -16,7 +16,7 @@ import Workloads
     }
 
     func verdict(
-        _ rules: [PolicyRule], _ question: PolicyQuestion, unmatched: PolicyDocument.Unmatched = .configs
+        _ rules: [PolicyRule], _ question: PolicyQuery, unmatched: PolicyDocument.Unmatched = .configs
     ) -> String {
         let verdict = compile(fixture.document(rules, unmatched: unmatched)).verdict(question, at: now)
         return "\(verdict.isAllowed) \(verdict.rule ?? "-")"
@@ -52,19 +52,19 @@ import Workloads
         question.to.version = "2"
         question.to.topics = ["svc/default/web"]
         question.from.executable = .init(digest: [UInt8](repeating: 7, count: 32), attested: .issuer)
-        #expect(rule.concerns(question))
-        for change: (inout PolicyQuestion) -> Void in [
+        #expect(rule.matchesIgnoringTime(question))
+        for change: (inout PolicyQuery) -> Void in [
             { $0.from.labels["team"] = "blue" }, { $0.to.version = "1" }, { $0.to.topics = [] },
             { $0.port = ServicePort(80, .udp) }, { $0.from.executable?.attested = .own },
             { $0.from.executable?.digest[0] = 8 }, { $0.from.executable = nil },
         ] {
             var other = question
             change(&other)
-            #expect(!rule.concerns(other))
+            #expect(!rule.matchesIgnoringTime(other))
         }
         rule.from.believesOwnWord = true
         question.from.executable?.attested = .own
-        #expect(rule.concerns(question))
+        #expect(rule.matchesIgnoringTime(question))
     }
 
     @Test("a version is the same to a policy as to shares and names")
@@ -178,14 +178,16 @@ import Workloads
             ).isAllowed
         }
         #expect(!isAllowed(0) && !isAllowed(359) && isAllowed(360) && isAllowed(1319) && !isAllowed(1320))
-        #expect(policy.boundary(after: midnight) == midnight + .seconds(6 * 3600))
-        #expect(policy.boundary(after: midnight + .seconds(6 * 3600)) == midnight + .seconds(22 * 3600))
-        #expect(policy.boundary(after: midnight + .seconds(22 * 3600)) == midnight + .seconds(30 * 3600))
+        #expect(policy.nextTimeBoundary(after: midnight) == midnight + .seconds(6 * 3600))
+        #expect(
+            policy.nextTimeBoundary(after: midnight + .seconds(6 * 3600)) == midnight + .seconds(22 * 3600))
+        #expect(
+            policy.nextTimeBoundary(after: midnight + .seconds(22 * 3600)) == midnight + .seconds(30 * 3600))
         document.locks = [
             PolicyLock(PolicyFixture.pattern("x"), until: midnight + .seconds(100), reason: "")
         ]
-        #expect(compile(document).boundary(after: midnight) == midnight + .seconds(100))
-        #expect(compile(fixture.document()).boundary(after: midnight) == nil)
+        #expect(compile(document).nextTimeBoundary(after: midnight) == midnight + .seconds(100))
+        #expect(compile(fixture.document()).nextTimeBoundary(after: midnight) == nil)
     }
 
     @Test("the index finds what a search through all rules finds")
@@ -200,7 +202,8 @@ import Workloads
                 let question = randomQuestion(&numbers)
                 func first(_ action: PolicyRule.Action) -> Int? {
                     rules.firstIndex {
-                        $0.action == action && $0.concerns(question) && $0.window.contains(now.clock)
+                        $0.action == action && $0.matchesIgnoringTime(question)
+                            && $0.window.contains(now.clock)
                     }
                 }
                 let expected =
@@ -228,7 +231,7 @@ import Workloads
         return rule
     }
 
-    private func randomQuestion(_ numbers: inout SeededNumbers) -> PolicyQuestion {
+    private func randomQuestion(_ numbers: inout SeededNumbers) -> PolicyQuery {
         func subject() -> PolicySubject {
             let names = ["a", "b", "c"]
             var subject = PolicyFixture.subject(names[numbers.below(3)], namespace: names[numbers.below(3)])
@@ -236,7 +239,7 @@ import Workloads
             subject.version = CompiledPolicyTests.versions[numbers.below(7)]
             return subject
         }
-        return PolicyQuestion(
+        return PolicyQuery(
             from: subject(), to: subject(),
             port: ServicePort(UInt16(numbers.below(5)), numbers.below(3) == 0 ? .udp : .tcp))
     }

@@ -6,7 +6,7 @@ import Testing
 @Suite struct FreshnessTests {
     let fixture: PolicyFixture
     let keys = TrustFixture.signing(0x60)
-    var freshness = Freshness()
+    var freshness = BeaconFreshness()
     let start = Now(monotonic: MonotonicTime(nanoseconds: 0) + .seconds(1_000), wall: TrustFixture.now)
 
     init() throws { fixture = try PolicyFixture() }
@@ -29,32 +29,32 @@ import Testing
     mutating func lease() throws {
         #expect(!freshness.isFresh(at: start.monotonic))
         let first = beacon(start.wall)
-        #expect(try freshness.take(first, for: document, at: at(10)))
+        #expect(try freshness.accept(first, for: document, at: at(10)))
         #expect(freshness.isFresh(at: at(29).monotonic) && !freshness.isFresh(at: at(30).monotonic))
-        #expect(throws: PolicyError.repeatedBeacon) { try freshness.take(first, for: document, at: at(11)) }
-        #expect(try freshness.take(beacon(at(12).wall), for: document, at: at(12)))
+        #expect(throws: PolicyError.repeatedBeacon) { try freshness.accept(first, for: document, at: at(11)) }
+        #expect(try freshness.accept(beacon(at(12).wall), for: document, at: at(12)))
         #expect(freshness.isFresh(at: at(41).monotonic) && !freshness.isFresh(at: at(42).monotonic))
     }
 
     @Test("a beacon that is stale, from the future, foreign or forged is refused")
     mutating func refusals() throws {
         #expect(throws: PolicyError.staleBeacon(milliseconds: 0)) {
-            try freshness.take(beacon(start.wall), for: document, at: at(30))
+            try freshness.accept(beacon(start.wall), for: document, at: at(30))
         }
         #expect(throws: PolicyError.notYetIssued(milliseconds: 1)) {
-            try freshness.take(
+            try freshness.accept(
                 beacon(start.wall + .milliseconds(30_001)), for: document, at: start)
         }
         let other = TrustFixture.signing(0x61)
         #expect(throws: PolicyError.unknownFreshnessKey(keyID: other.publicKey.keyID)) {
-            try freshness.take(beacon(start.wall, by: other), for: document, at: start)
+            try freshness.accept(beacon(start.wall, by: other), for: document, at: start)
         }
         var forged = beacon(start.wall)
         forged[forged.count - 1] ^= 1
-        #expect(throws: PolicyError.badSignature) { try freshness.take(forged, for: document, at: start) }
+        #expect(throws: PolicyError.badSignature) { try freshness.accept(forged, for: document, at: start) }
         let domain = TrustDomainID([UInt8](repeating: 2, count: 32))!
         #expect(throws: PolicyError.wrongDomain(domain, expected: fixture.trust.bundle.id)) {
-            try freshness.take(
+            try freshness.accept(
                 FreshnessBeacon.signed(of: domain, at: start.wall, by: keys), for: document, at: start)
         }
         #expect(!freshness.isFresh(at: start.monotonic))
@@ -62,20 +62,20 @@ import Testing
 
     @Test("a clock set back makes no old beacon count again")
     mutating func clockSetBack() throws {
-        #expect(try freshness.take(beacon(start.wall), for: document, at: start))
+        #expect(try freshness.accept(beacon(start.wall), for: document, at: start))
         let later = Now(monotonic: at(60).monotonic, wall: start.wall)
         #expect(throws: PolicyError.repeatedBeacon) {
-            try freshness.take(beacon(start.wall), for: document, at: later)
+            try freshness.accept(beacon(start.wall), for: document, at: later)
         }
         #expect(!freshness.isFresh(at: later.monotonic))
     }
 
     @Test("a key's beacons stop counting when the policy no longer names the key")
     mutating func keysChange() throws {
-        #expect(try freshness.take(beacon(start.wall), for: document, at: start))
-        freshness.keep(only: [keys.publicKey])
+        #expect(try freshness.accept(beacon(start.wall), for: document, at: start))
+        freshness.retainKeys(only: [keys.publicKey])
         #expect(freshness.isFresh(at: start.monotonic))
-        freshness.keep(only: [])
+        freshness.retainKeys(only: [])
         #expect(!freshness.isFresh(at: start.monotonic))
     }
 

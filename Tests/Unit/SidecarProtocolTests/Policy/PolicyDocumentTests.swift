@@ -96,7 +96,8 @@ import Workloads
         let document = fixture.document()
         let other = TrustFixture.signing(0x51)
         #expect(throws: PolicyError.badSignature) {
-            try bundle.verify(try document.sealed(by: other, certificate: fixture.certificate), at: now)
+            try bundle.verify(
+                try document.signedWithoutValidation(by: other, certificate: fixture.certificate), at: now)
         }
         var foreign = document
         foreign.trustDomain = TrustDomainID([UInt8](repeating: 1, count: 32))!
@@ -105,12 +106,14 @@ import Workloads
         }
         #expect(throws: PolicyError.wrongCertificate) {
             try bundle.verify(
-                try document.sealed(by: fixture.trust.issuerKeys, certificate: fixture.trust.issuer), at: now)
+                try document.signedWithoutValidation(
+                    by: fixture.trust.issuerKeys, certificate: fixture.trust.issuer), at: now)
         }
         let contents = PolicyFixture.contents(of: bundle.trustDomain, key: fixture.keys.publicKey)
         let unknown = try contents.signed(by: other)
         #expect(throws: PolicyError.unknownRoot(keyID: other.publicKey.keyID)) {
-            try bundle.verify(try document.sealed(by: fixture.keys, certificate: unknown), at: now)
+            try bundle.verify(
+                try document.signedWithoutValidation(by: fixture.keys, certificate: unknown), at: now)
         }
         var late = document
         late.issuedAt = contents.notAfter
@@ -139,7 +142,8 @@ import Workloads
         let certificate = try Certificate(canonical: body.encoded())
         #expect(throws: PolicyError.badCertificateSignature) {
             try fixture.trust.bundle.verify(
-                try fixture.document().sealed(by: fixture.keys, certificate: certificate), at: now)
+                try fixture.document().signedWithoutValidation(by: fixture.keys, certificate: certificate),
+                at: now)
         }
     }
 

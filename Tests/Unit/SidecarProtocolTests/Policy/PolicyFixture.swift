@@ -35,7 +35,7 @@ struct PolicyFixture {
     }
 
     func sign(_ document: PolicyDocument) throws -> SignedPolicy {
-        try document.sealed(by: keys, certificate: certificate)
+        try document.signedWithoutValidation(by: keys, certificate: certificate)
     }
 
     static let head = PolicyHead(epoch: 3, hash: [UInt8](repeating: 8, count: 32))!
@@ -75,8 +75,8 @@ struct PolicyFixture {
         PolicySubject(try! WorkloadName(namespace: namespace, name: name))
     }
 
-    static func question(_ from: String, _ to: String, _ port: UInt16) -> PolicyQuestion {
-        PolicyQuestion(from: subject(from), to: subject(to), port: ServicePort(port, .tcp))
+    static func question(_ from: String, _ to: String, _ port: UInt16) -> PolicyQuery {
+        PolicyQuery(from: subject(from), to: subject(to), port: ServicePort(port, .tcp))
     }
 
     /// A policy with every field that there is.

@@ -24,7 +24,7 @@ import Testing
             _ change: (inout PolicyDocument) -> Void = { _ in }
         ) throws -> SignedPolicy {
             var document =
-                PolicyDocument.joined(store.policies)
+                PolicyDocument.merged(store.policies)
                 ?? PolicyDocument(
                     trustDomain: trust.bundle.id, epoch: 0, issuedAt: now, mode: .enforce, unmatched: .configs
                 )
@@ -32,9 +32,9 @@ import Testing
             document.locks.removeAll { $0.until <= document.issuedAt }
             if let file { document.rules = file }
             change(&document)
-            document.follow(store.policies, rulesSince: file == nil ? nil : now)
-            let policy = try document.sealed(by: keys, certificate: certificate)
-            let change = try store.take(policy, bundle: trust.bundle)
+            document.becomeSuccessor(store.policies, rulesSince: file == nil ? nil : now)
+            let policy = try document.signedWithoutValidation(by: keys, certificate: certificate)
+            let change = try store.accept(policy, bundle: trust.bundle)
             #expect(change == .adopted, "one's own next policy is the highest")
             return policy
         }
@@ -51,8 +51,8 @@ import Testing
     /// Exchanges policies between two connected hosts, as `PolicyExchange` does: only those that the other host wants.
     private func meet(_ signers: inout [Signer], _ one: Int, _ other: Int) throws {
         for (from, to) in [(one, other), (other, one)] {
-            for policy in signers[from].store.policies where signers[to].store.wants(policy.head) {
-                _ = try signers[to].store.take(policy, bundle: trust.bundle)
+            for policy in signers[from].store.policies where signers[to].store.needsPolicy(policy.head) {
+                _ = try signers[to].store.accept(policy, bundle: trust.bundle)
             }
         }
     }
@@ -100,7 +100,7 @@ import Testing
         }
         try meet(&hosts, 0, 1)
         #expect(hosts[0].heads == hosts[1].heads && hosts[0].heads.count == 2)
-        #expect(!hosts[0].store.wants(base.head))
+        #expect(!hosts[0].store.needsPolicy(base.head))
         let next = try hosts[1].sign(trust, at: TrustFixture.now)
         #expect(Set(next.document.revocations) == Set(["a", "b", "c", "d"].map(Self.revocation)))
         // The lock was ended by a host that knew it.
@@ -137,11 +137,11 @@ import Testing
             $0.revocations.append(PolicyRevocation(.issuer(keyID: keyID), reason: "host b"))
         }
         #expect(throws: PolicyError.revokedKey(keyID: keyID)) {
-            try hosts[0].store.take(stray, bundle: trust.bundle)
+            try hosts[0].store.accept(stray, bundle: trust.bundle)
         }
         var third = PolicyStore(domain: trust.bundle.id)
-        _ = try third.take(stray, bundle: trust.bundle)
-        #expect(try third.take(removal, bundle: trust.bundle) == .adopted)
+        _ = try third.accept(stray, bundle: trust.bundle)
+        #expect(try third.accept(removal, bundle: trust.bundle) == .adopted)
         #expect(third.policies == [removal])
     }
 
@@ -157,12 +157,13 @@ import Testing
         contents.hostKeyID = issuer
         let certificate = try contents.signed(by: trust.rootKeys)
         #expect(certificate.contents.hostKeyID == issuer)
-        var document = try #require(PolicyDocument.joined(hosts[0].store.policies))
+        var document = try #require(PolicyDocument.merged(hosts[0].store.policies))
         document.revocations = []
-        document.follow(hosts[0].store.policies, rulesSince: nil)
-        let forged = try document.sealed(by: TrustFixture.signing(0x22), certificate: certificate)
+        document.becomeSuccessor(hosts[0].store.policies, rulesSince: nil)
+        let forged = try document.signedWithoutValidation(
+            by: TrustFixture.signing(0x22), certificate: certificate)
         #expect(throws: PolicyError.revokedKey(keyID: issuer)) {
-            try hosts[0].store.take(forged, bundle: trust.bundle)
+            try hosts[0].store.accept(forged, bundle: trust.bundle)
         }
     }
 
@@ -189,9 +190,9 @@ import Testing
         document.epoch += 1
         document.settles = []
         document.locks = [Self.lock("b")]
-        let later = try document.sealed(by: hosts[1].keys, certificate: hosts[1].certificate)
+        let later = try document.signedWithoutValidation(by: hosts[1].keys, certificate: hosts[1].certificate)
         #expect(!later.document.hasLedger)
-        #expect(try hosts[0].store.take(later, bundle: trust.bundle) == .adopted)
+        #expect(try hosts[0].store.accept(later, bundle: trust.bundle) == .adopted)
         #expect(hosts[0].store.policies == [later])
         let next = try hosts[0].sign(trust, at: TrustFixture.now)
         #expect(next.document.locks == [Self.lock("b")])
@@ -244,8 +245,8 @@ import Testing
         let next = try hosts[numbers.below(4)].sign(trust, at: TrustFixture.now + .seconds(100))
         #expect(Set(next.document.revocations) == Set(revocations), "seed \(seed)")
         #expect(Set(next.document.locks) == Set(locks), "seed \(seed)")
-        for index in hosts.indices where hosts[index].store.wants(next.head) {
-            _ = try hosts[index].store.take(next, bundle: trust.bundle)
+        for index in hosts.indices where hosts[index].store.needsPolicy(next.head) {
+            _ = try hosts[index].store.accept(next, bundle: trust.bundle)
         }
         #expect(hosts.allSatisfy { $0.store.policies == [next] }, "seed \(seed)")
     }

@@ -12,7 +12,7 @@ import Testing
     }
 
     mutating func take(_ document: PolicyDocument) throws -> PolicyStore.Change {
-        try store.take(try fixture.sign(document), bundle: fixture.trust.bundle)
+        try store.accept(try fixture.sign(document), bundle: fixture.trust.bundle)
     }
 
     @Test("a higher epoch replaces a lower one, and never the other way round")
@@ -22,7 +22,7 @@ import Testing
         #expect(try take(fixture.document(epoch: 3)) == .known)
         #expect(throws: PolicyError.olderEpoch(2, held: 3)) { try take(fixture.document(epoch: 2)) }
         #expect(try take(fixture.document(epoch: 4)) == .adopted)
-        #expect(store.head.epoch == 4 && !store.isFrozen)
+        #expect(store.head.epoch == 4 && !store.hasConflict)
     }
 
     @Test("two policies of one epoch freeze everything but what settles both")
@@ -30,7 +30,7 @@ import Testing
         #expect(try take(fixture.document(epoch: 3)) == .adopted)
         let first = store.head
         #expect(try take(fixture.document(epoch: 3, mode: .audit)) == .conflict)
-        #expect(store.isFrozen && store.heads.count == 2 && store.head == first)
+        #expect(store.hasConflict && store.heads.count == 2 && store.head == first)
         #expect(throws: PolicyError.frozen(epoch: 3)) {
             try take(fixture.document(epoch: 3, unmatched: .deny))
         }
@@ -40,7 +40,7 @@ import Testing
         #expect(throws: PolicyError.frozen(epoch: 3)) { try take(settling) }
         settling.settles = store.heads
         #expect(try take(settling) == .adopted)
-        #expect(!store.isFrozen && store.head.epoch == 4)
+        #expect(!store.hasConflict && store.head.epoch == 4)
     }
 
     @Test("a policy of a key that the held one revokes isn't taken")
@@ -58,11 +58,11 @@ import Testing
         func head(_ epoch: UInt64) -> PolicyHead {
             PolicyHead(epoch: epoch, hash: [UInt8](repeating: 1, count: 32))!
         }
-        #expect(!store.wants(head(0)) && store.wants(head(1)))
+        #expect(!store.needsPolicy(head(0)) && store.needsPolicy(head(1)))
         _ = try take(fixture.document(epoch: 3))
-        #expect(!store.wants(head(2)) && store.wants(head(3)) && store.wants(head(4)))
-        #expect(!store.wants(store.head))
+        #expect(!store.needsPolicy(head(2)) && store.needsPolicy(head(3)) && store.needsPolicy(head(4)))
+        #expect(!store.needsPolicy(store.head))
         _ = try take(fixture.document(epoch: 3, mode: .audit))
-        #expect(!store.wants(head(3)) && store.wants(head(4)))
+        #expect(!store.needsPolicy(head(3)) && store.needsPolicy(head(4)))
     }
 }

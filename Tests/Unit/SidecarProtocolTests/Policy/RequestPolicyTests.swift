@@ -26,12 +26,12 @@ struct RequestPolicyTests {
     }
 
     private func flow(from caller: PolicySubject = PolicyFixture.subject("web"), isInspected: Bool? = true)
-        -> PolicyQuestion
+        -> PolicyQuery
     {
         .flow(from: caller, to: PolicyFixture.subject("api"), ServicePort(80, .tcp), isInspected: isInspected)
     }
 
-    private func decide(_ policy: CompiledPolicy, _ path: String, _ question: PolicyQuestion? = nil)
+    private func decide(_ policy: CompiledPolicy, _ path: String, _ question: PolicyQuery? = nil)
         -> RequestDecision
     {
         let restrictions = [policy.requestRestriction(question ?? flow(), at: time)].compactMap { $0 }
@@ -76,6 +76,6 @@ struct RequestPolicyTests {
         let later = try policy([deny], unmatched: .configs)
         #expect(
             decide(later, "/", question) == .allowed(rule: "any")
-                && later.boundary(after: TrustFixture.now) == deny.window.notBefore)
+                && later.nextTimeBoundary(after: TrustFixture.now) == deny.window.notBefore)
     }
 }

@@ -114,10 +114,10 @@ struct WayInTests {
         if !hasOwnRule { rules.append(PolicyFixture.rule(.allow, from: "\(row.caller)", to: "shop/api")) }
         var document = try PolicyFixture().document(mode: .enforce, unmatched: .deny)
         document.allRules = rules
-        let end = DecisionPreview.End(
+        let end = DecisionPreview.SidecarInputs(
             configuration: configuration, standing: (now.wall + .seconds(60), PolicyFixture.head),
             policy: CompiledPolicy(document, head: PolicyFixture.head))
-        return DecisionPreview.requests(
+        return DecisionPreview.allowedRequests(
             end, from: PolicySubject(row.caller), isMarkedOutside: isMarked, port: Self.port, at: now)
     }
 
@@ -127,7 +127,7 @@ struct WayInTests {
         var line = Publication(port: ServicePort(80, .tcp), target: 8080, callee: Self.api)
         line.isForwarded = true
         #expect(IngressRoute(of: opener, to: Self.api, by: line) == .forwarder)
-        #expect(PolicyQuestion.entry(line, of: opener, PolicySubject(Self.edge))?.from == .outside)
+        #expect(PolicyQuery.outsideClients(line, of: opener, PolicySubject(Self.edge))?.from == .outside)
     }
 
     @Test("one rule, and any two, bind exactly the clients that they name", arguments: IngressRoute.allCases)
@@ -140,7 +140,8 @@ struct WayInTests {
         if row.isForwarded { line.address = IPAddress(v4: 0x7F00_0001) }
         #expect(IngressRoute(of: opener, to: Self.api, by: row.hasLine ? line : nil) == way)
         if row.hasLine {
-            let asksPolicy: Bool = PolicyQuestion.entry(line, of: opener, PolicySubject(row.caller)) != nil
+            let asksPolicy: Bool =
+                PolicyQuery.outsideClients(line, of: opener, PolicySubject(row.caller)) != nil
             #expect(
                 asksPolicy == way.isOutside, "the policy's rules for whole connections of outside clients")
         }

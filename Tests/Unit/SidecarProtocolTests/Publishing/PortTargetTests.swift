@@ -29,10 +29,10 @@ import Workloads
 
     private func end(
         _ configuration: WorkloadConfiguration, _ rules: [PolicyRule], _ unmatched: PolicyDocument.Unmatched
-    ) -> DecisionPreview.End {
+    ) -> DecisionPreview.SidecarInputs {
         let document = fixture.document(rules, unmatched: unmatched)
         let policy = CompiledPolicy(document, head: PolicyFixture.head)
-        return DecisionPreview.End(
+        return DecisionPreview.SidecarInputs(
             configuration: configuration, standing: (now.wall + .seconds(600), policy.head), policy: policy)
     }
 
@@ -71,8 +71,9 @@ import Workloads
             var callee = end(own, [], .configs)
             callee.policy = CompiledPolicy(document, head: PolicyFixture.head)
             return own.serves.filter {
-                DecisionPreview.requests(callee, from: PolicySubject(caller), port: $0, at: now).decide(
-                    "GET", Array("/a".utf8)) == .allowed(rule: "any")
+                DecisionPreview.allowedRequests(callee, from: PolicySubject(caller), port: $0, at: now)
+                    .decide(
+                        "GET", Array("/a".utf8)) == .allowed(rule: "any")
             }.map(\.port)
         }
         let peer = try WorkloadName(namespace: "shop", name: "web")
@@ -103,7 +104,8 @@ import Workloads
         func isAllowed(
             _ rules: PolicyRule..., unmatched: PolicyDocument.Unmatched = .configs, index: Int = 0
         ) -> Bool {
-            DecisionPreview.entry(end(portRelay, rules, unmatched), by: index, at: now).isAllowed
+            DecisionPreview.outsideClientDecision(end(portRelay, rules, unmatched), by: index, at: now)
+                .isAllowed
         }
         #expect(isAllowed())
         #expect(!isAllowed(PolicyFixture.rule(.deny, from: "outside/*", to: "*/vault")))
@@ -136,9 +138,12 @@ import Workloads
             let to = end(own, [rule], unmatched)
             let port = ServicePort(8080, .tcp)
             return [
-                DecisionPreview.caller(from, calls: vault, knownAs: to, port: port, at: now).isAllowed,
-                DecisionPreview.callee(to, isCalledBy: caller.workload, knownAs: from, port: port, at: now)
+                DecisionPreview.callerDecision(from, calls: vault, knownAs: to, port: port, at: now)
                     .isAllowed,
+                DecisionPreview.calleeDecision(
+                    to, isCalledBy: caller.workload, knownAs: from, port: port, at: now
+                )
+                .isAllowed,
             ]
         }
         let deny = PolicyFixture.rule(.deny, from: "outside/*", to: "*/vault")

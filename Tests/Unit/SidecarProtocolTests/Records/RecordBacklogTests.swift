@@ -36,12 +36,12 @@ struct RecordBacklogTests {
         let expected = RecordGap(
             cause: .queue, lost: 2, from: WallTime(seconds: 100), until: WallTime(seconds: 120))
         #expect(backlog.gap == expected)
-        let taken = backlog.take()
+        let taken = backlog.takeBatch()
         #expect(taken.records.count == room && taken.gap == expected)
         #expect(backlog.gap == nil)
         // The records that were taken aren't written yet, and still take room.
         #expect(append(130, &backlog) == false)
-        backlog.settle(written: 1, unwritten: nil, isRefused: false)
+        backlog.recordWriteResult(written: 1, unwritten: nil, isRefused: false)
         #expect(append(131, &backlog) == true)
     }
 
@@ -51,20 +51,20 @@ struct RecordBacklogTests {
         #expect(!backlog.isPressed)
         #expect(append(0, &backlog) == true)
         #expect(backlog.isPressed)
-        _ = backlog.take()
-        backlog.settle(written: 4, unwritten: nil, isRefused: false)
+        _ = backlog.takeBatch()
+        backlog.recordWriteResult(written: 4, unwritten: nil, isRefused: false)
         #expect(backlog.isPressed)
-        backlog.settle(written: 1, unwritten: nil, isRefused: false)
+        backlog.recordWriteResult(written: 1, unwritten: nil, isRefused: false)
         #expect(!backlog.isPressed)
     }
 
     @Test("a failing disk causes backlog pressure until a write succeeds, however much room is left")
     func refused() {
         var backlog = filled(1)
-        _ = backlog.take()
-        backlog.settle(written: 0, unwritten: nil, isRefused: true)
+        _ = backlog.takeBatch()
+        backlog.recordWriteResult(written: 0, unwritten: nil, isRefused: true)
         #expect(backlog.isPressed)
-        backlog.settle(written: 1, unwritten: nil, isRefused: false)
+        backlog.recordWriteResult(written: 1, unwritten: nil, isRefused: false)
         #expect(!backlog.isPressed && backlog.count == 0)
     }
 
@@ -72,9 +72,9 @@ struct RecordBacklogTests {
     func gaps() {
         var backlog = filled(room)
         #expect(append(50, &backlog) == false)
-        let gap = backlog.take().gap
+        let gap = backlog.takeBatch().gap
         #expect(gap?.cause == .queue)
-        backlog.settle(written: 0, unwritten: gap, isRefused: true)
+        backlog.recordWriteResult(written: 0, unwritten: gap, isRefused: true)
         #expect(append(60, &backlog) == false)
         #expect(
             backlog.gap

@@ -50,23 +50,23 @@ struct RecordSignatureTests {
     func due() throws {
         var signer = RecordSigner(instance: instance, incarnation: 1)
         let unsigned = signer.sign(.begin, chain: [], at: start)
-        #expect(signer.markDue == nil && unsigned == nil)
-        signer.wrote(at: start.monotonic)
-        #expect(signer.deadline == nil && !signer.hasUnsigned)
+        #expect(signer.dueSignature == nil && unsigned == nil)
+        signer.recordLineWritten(at: start.monotonic)
+        #expect(signer.deadline == nil && !signer.hasUnsignedLines)
         signer = RecordSigner(instance: instance, incarnation: 1)
         signer.adopt(try credential(1))
-        #expect(signer.markDue == .begin && signer.certificates.count == 2)
+        #expect(signer.dueSignature == .begin && signer.certificates.count == 2)
         let begun = signer.sign(.begin, chain: [UInt8](repeating: 0, count: 32), at: start)
         #expect(begun?.statement.mark == .begin)
-        #expect(signer.markDue == nil && signer.deadline == nil)
-        for _ in 0..<(Limits.recordSignatureLines - 1) { signer.wrote(at: start.monotonic) }
-        #expect(signer.markDue == nil && signer.hasUnsigned)
+        #expect(signer.dueSignature == nil && signer.deadline == nil)
+        for _ in 0..<(Limits.recordSignatureLines - 1) { signer.recordLineWritten(at: start.monotonic) }
+        #expect(signer.dueSignature == nil && signer.hasUnsignedLines)
         #expect(signer.deadline == start.monotonic + Limits.recordSignatureInterval)
-        signer.wrote(at: start.monotonic + .seconds(5))
-        #expect(signer.markDue == .periodic)
+        signer.recordLineWritten(at: start.monotonic + .seconds(5))
+        #expect(signer.dueSignature == .periodic)
         #expect(signer.deadline == start.monotonic + Limits.recordSignatureInterval)
         _ = signer.sign(.periodic, chain: [UInt8](repeating: 0, count: 32), at: start)
-        #expect(signer.markDue == nil && signer.deadline == nil && !signer.hasUnsigned)
+        #expect(signer.dueSignature == nil && signer.deadline == nil && !signer.hasUnsignedLines)
     }
 
     @Test("after a renewal it signs by the new key, and shows its certificate")

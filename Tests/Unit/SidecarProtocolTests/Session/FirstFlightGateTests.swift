@@ -29,7 +29,7 @@ struct FirstFlightGateTests {
     }
 
     private func judge(_ gate: inout FirstFlightGate, _ bytes: [UInt8]) -> FirstFlightGate.Verdict {
-        bytes.withUnsafeBytes { gate.judge($0) }
+        bytes.withUnsafeBytes { gate.check($0) }
     }
 
     @Test("a flight to the newest key or to a replaced one passes, once")
@@ -75,7 +75,7 @@ struct FirstFlightGateTests {
     @Test("of a key that was taken away nothing passes any longer")
     func otherKeys() {
         var gate = gate()
-        gate.use(FirstFlightKeys(domain: domain, staticKeys: [new.publicKey]))
+        gate.setKeys(FirstFlightKeys(domain: domain, staticKeys: [new.publicKey]))
         #expect(judge(&gate, flight(to: old)) == .refused)
         #expect(judge(&gate, flight(to: new)) == .passes)
     }

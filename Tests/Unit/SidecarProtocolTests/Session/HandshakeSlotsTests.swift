@@ -21,13 +21,13 @@ struct HandshakeSlotsTests {
     @Test("a source that exceeds its share of silent slots loses its own oldest connection")
     func share() {
         var slots = slots()
-        _ = slots.enter(1000, from: source(2), at: now)
+        _ = slots.register(1000, from: source(2), at: now)
         let share = Limits.silentConnectionsOfOneSourceMaximum
         for number in 0..<share {
-            #expect(slots.enter(number, from: source(1), at: now) == .enters(closing: []))
+            #expect(slots.register(number, from: source(1), at: now) == .enters(closing: []))
         }
-        #expect(slots.enter(share, from: source(1), at: now) == .enters(closing: [0]))
-        #expect(slots.enter(share + 1, from: source(1), at: now) == .enters(closing: [1]))
+        #expect(slots.register(share, from: source(1), at: now) == .enters(closing: [0]))
+        #expect(slots.register(share + 1, from: source(1), at: now) == .enters(closing: [1]))
         #expect(slots.silentCount == share + 1)
     }
 
@@ -35,34 +35,34 @@ struct HandshakeSlotsTests {
     func full() {
         var slots = slots { $0.silent = 4 }
         for (number, from) in [1, 2, 2, 3].enumerated() {
-            #expect(slots.enter(number, from: source(UInt32(from)), at: now) == .enters(closing: []))
+            #expect(slots.register(number, from: source(UInt32(from)), at: now) == .enters(closing: []))
         }
-        #expect(slots.enter(4, from: source(4), at: now) == .enters(closing: [1]))
+        #expect(slots.register(4, from: source(4), at: now) == .enters(closing: [1]))
         // Each has one now: the oldest goes.
-        #expect(slots.enter(5, from: source(5), at: now) == .enters(closing: [0]))
+        #expect(slots.register(5, from: source(5), at: now) == .enters(closing: [0]))
         #expect(slots.silentCount == 4)
     }
 
     @Test("a flood from many sources, of which none says anything, leaves begun handshakes alone")
     func flood() {
         var slots = slots()
-        _ = slots.enter(-1, from: source(0), at: now)
+        _ = slots.register(-1, from: source(0), at: now)
         #expect(slots.beginHandshake(-1) == nil)
         for number in 0..<10_000 {
-            let verdict = slots.enter(number, from: source(1 + UInt32(number % 500)), at: now)
+            let verdict = slots.register(number, from: source(1 + UInt32(number % 500)), at: now)
             guard case .enters(let closing) = verdict else { continue }
             #expect(!closing.contains(-1))
             #expect(slots.silentCount <= Limits.silentConnectionsMaximum)
         }
         #expect(slots.handshakingCount == 1)
-        slots.leave(-1)
+        slots.remove(-1)
         #expect(slots.handshakingCount == 0)
     }
 
     @Test("one more handshake than there are slots for costs the oldest")
     func handshaking() {
         var slots = slots { $0.handshaking = 2 }
-        for number in 0..<3 { _ = slots.enter(number, from: source(1), at: now) }
+        for number in 0..<3 { _ = slots.register(number, from: source(1), at: now) }
         #expect(slots.beginHandshake(0) == nil && slots.beginHandshake(1) == nil)
         #expect(slots.beginHandshake(2) == 0)
         #expect(slots.beginHandshake(2) == nil, "it has greeted already")
@@ -75,7 +75,7 @@ struct HandshakeSlotsTests {
         var slots = slots { $0.handshaking = 2 }
         #expect(slots.admit(0) == nil && slots.admit(1) == nil)
         #expect(slots.admit(2) == 0)
-        slots.leave(1)
+        slots.remove(1)
         #expect(slots.admit(3) == nil)
         #expect(slots.silentCount == 0 && slots.handshakingCount == 2)
     }
@@ -84,22 +84,22 @@ struct HandshakeSlotsTests {
     func expiry() {
         var slots = slots()
         let later = now + .seconds(1)
-        #expect(slots.hold(0, from: source(1), at: now).isEmpty)
-        #expect(slots.hold(1, from: source(1), at: later).isEmpty)
+        #expect(slots.addSilent(0, from: source(1), at: now).isEmpty)
+        #expect(slots.addSilent(1, from: source(1), at: later).isEmpty)
         let end = now + Limits.handshakeTimeout
         #expect(slots.expire(at: MonotonicTime(nanoseconds: end.nanoseconds - 1)).isEmpty)
         #expect(slots.expire(at: end) == [0])
         #expect(slots.expire(at: end).isEmpty && slots.silentCount == 1)
-        #expect(slots.leaveAll() == [1] && slots.silentCount == 0)
-        #expect(slots.hold(2, from: source(1), at: end).isEmpty)
+        #expect(slots.removeAllSilent() == [1] && slots.silentCount == 0)
+        #expect(slots.addSilent(2, from: source(1), at: end).isEmpty)
     }
 
     @Test("a source that comes too often is refused for a while, and others aren't")
     func rate() {
         var slots = slots()
         func comes(_ number: Int, _ from: UInt32, _ time: MonotonicTime) -> Bool {
-            let enters = slots.enter(number, from: source(from), at: time) != .tooOften
-            slots.leave(number)
+            let enters = slots.register(number, from: source(from), at: time) != .tooOften
+            slots.remove(number)
             return enters
         }
         for number in 0..<Limits.handshakesBurst { #expect(comes(number, 1, now)) }
@@ -119,10 +119,10 @@ struct HandshakeSlotsTests {
         let source = ConnectionSource(IPAddress(v4: 0x7F00_0001))
         let most = Limits.silentConnectionsMaximum
         for number in 0..<most {
-            #expect(slots.enter(number, from: source, at: now) == .enters(closing: []))
+            #expect(slots.register(number, from: source, at: now) == .enters(closing: []))
         }
-        #expect(slots.enter(most, from: source, at: now) == .enters(closing: [0]))
-        #expect(slots.enter(most + 1, from: self.source(1), at: now) == .enters(closing: [1]))
+        #expect(slots.register(most, from: source, at: now) == .enters(closing: [0]))
+        #expect(slots.register(most + 1, from: self.source(1), at: now) == .enters(closing: [1]))
         #expect(slots.silentCount == most)
     }
 
@@ -134,8 +134,8 @@ struct HandshakeSlotsTests {
         ] {
             var slots = slots()
             for number in 0...Limits.handshakesBurst {
-                #expect(slots.enter(number, from: ConnectionSource(address), at: now) != .tooOften)
-                slots.leave(number)
+                #expect(slots.register(number, from: ConnectionSource(address), at: now) != .tooOften)
+                slots.remove(number)
             }
         }
     }
@@ -144,7 +144,7 @@ struct HandshakeSlotsTests {
     func sources() {
         var slots = slots { $0.sources = 2 }
         func comes(_ from: UInt32, _ time: MonotonicTime) -> Bool {
-            slots.enter(0, from: source(from), at: time) != .tooOften
+            slots.register(0, from: source(from), at: time) != .tooOften
         }
         for _ in 0..<Limits.handshakesBurst { #expect(comes(1, now) && comes(2, now)) }
         #expect(!comes(1, now) && !comes(2, now))

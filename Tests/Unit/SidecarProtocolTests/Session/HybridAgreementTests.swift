@@ -103,11 +103,11 @@ struct HybridAgreementTests {
         let offered = agreement(true).offer(in: &own)
         theirs.encapsulation = Array(repeating: 0, count: MLKEM.keyByteCount + difference)
         #expect(throws: SessionError.handshakePayload(.unexpected(field: "ML-KEM key"))) {
-            try agreement(true).answer(theirs, in: &own)
+            try agreement(true).encapsulate(theirs, in: &own)
         }
         theirs.encapsulation = Array(repeating: 0, count: MLKEM.ciphertextByteCount + difference)
         #expect(throws: SessionError.handshakePayload(.unexpected(field: "ML-KEM ciphertext"))) {
-            try HybridAgreement.secret(in: theirs, for: offered)
+            try HybridAgreement.decapsulateSecret(in: theirs, for: offered)
         }
     }
 }

@@ -11,12 +11,12 @@ struct LinkPaceTests {
         var pace = LinkPace()
         for (index, (roundTrip, retransmissions)) in readings.enumerated() {
             let now = MonotonicTime(nanoseconds: 0) + .milliseconds(5 * UInt64(index))
-            #expect(pace.isDue(at: now))
-            pace.take(
+            #expect(pace.isReadingDue(at: now))
+            pace.update(
                 LinkPace.Reading(
                     windowBytes: window, roundTrip: .milliseconds(roundTrip),
                     shortestRoundTrip: .milliseconds(shortest), retransmissions: retransmissions), at: now)
-            #expect(!pace.isDue(at: now + .milliseconds(4)))
+            #expect(!pace.isReadingDue(at: now + .milliseconds(4)))
         }
         return pace
     }

@@ -66,7 +66,7 @@ private final class NodePair {
     }
 
     func passTime(_ end: Int) -> SessionError? {
-        do throws(SessionError) { try sessions[end].passTime(at: now) } catch { return error }
+        do throws(SessionError) { try sessions[end].handleTimers(at: now) } catch { return error }
         return nil
     }
 }

@@ -7,19 +7,19 @@ struct RoundTripTests {
     @Test("the shortest round trip outlasts a rekey, and expires once later keys have their own")
     func rekeys() {
         let now = MonotonicTime(nanoseconds: 1)
-        var clocks = SessionClocks(start: now, isInitiator: true)
+        var clocks = SessionTimers(start: now, isInitiator: true)
         func measure(milliseconds: UInt64) {
             let ping = clocks.nextPing(at: now)
-            _ = clocks.answered(ping, at: now + .milliseconds(milliseconds))
+            _ = clocks.recordPong(ping, at: now + .milliseconds(milliseconds))
         }
         measure(milliseconds: 1)
-        clocks.rekeyed(at: now)
-        clocks.rekeyed(at: now)
+        clocks.recordRekeyFinished(at: now)
+        clocks.recordRekeyFinished(at: now)
         #expect(clocks.shortestRoundTrip == .milliseconds(1))
         measure(milliseconds: 20)
         measure(milliseconds: 30)
         #expect(clocks.shortestRoundTrip == .milliseconds(1))
-        clocks.rekeyed(at: now)
+        clocks.recordRekeyFinished(at: now)
         #expect(clocks.shortestRoundTrip == .milliseconds(20))
     }
 }

@@ -63,10 +63,10 @@ struct SessionCipherTests {
             return try state.encrypt(associatedData: [], plaintext: [1, 2, 3])
         }
         let state = CipherState(key: key)
-        let one = try sealed(state.changed(to: .aesGCM, hash: [1]))
-        #expect(try one != sealed(state.changed(to: .aesGCM, hash: [2])))
+        let one = try sealed(state.switchingCipher(to: .aesGCM, hash: [1]))
+        #expect(try one != sealed(state.switchingCipher(to: .aesGCM, hash: [2])))
         #expect(try one != sealed(CipherState(key: key, cipher: .aesGCM)))
-        #expect(try one == sealed(state.changed(to: .aesGCM, hash: [1])))
+        #expect(try one == sealed(state.switchingCipher(to: .aesGCM, hash: [1])))
     }
 
     @Test("a set of ciphers that is no number is refused")
@@ -117,7 +117,7 @@ struct SessionCipherTests {
         pair.ends[0].session.rekeyBlocksMaximum -= 1
         #expect(try #require(pair.ends[0].nextDeadline) <= pair.now.monotonic)
         pair.pump()
-        try pair.ends[0].session.passTime(at: pair.now)
+        try pair.ends[0].session.handleTimers(at: pair.now)
         pair.pump()
         #expect(pair.ends.map(\.handshakes) == [2, 2])
         #expect(try #require(pair.ends[0].nextDeadline) > pair.now.monotonic)

@@ -195,7 +195,7 @@ final class SessionPair {
 
     @discardableResult
     func send(_ payload: [UInt8], on id: StreamID, from end: Int) -> SendOutcome {
-        var out = [UInt8](repeating: 0, count: ends[end].session.room(forPayload: payload.count))
+        var out = [UInt8](repeating: 0, count: ends[end].session.requiredCapacity(forPayload: payload.count))
         do {
             let outcome = try out.withUnsafeMutableBytes { out in
                 try payload.withUnsafeBytes { try ends[end].session.send($0, on: id, into: out) }
@@ -212,7 +212,7 @@ final class SessionPair {
 
     @discardableResult
     func sendDatagram(_ payload: [UInt8], on id: StreamID, from end: Int) -> SendOutcome {
-        var out = [UInt8](repeating: 0, count: ends[end].session.room(forPayload: payload.count))
+        var out = [UInt8](repeating: 0, count: ends[end].session.requiredCapacity(forPayload: payload.count))
         do {
             let outcome = try out.withUnsafeMutableBytes { out in
                 try payload.withUnsafeBytes {
@@ -234,7 +234,7 @@ final class SessionPair {
         do {
             let wire = ends[end].wire
             let count = try wire.withUnsafeBytes {
-                try ends[end].session.unitByteCount(UnsafeRawBufferPointer(rebasing: $0.prefix(chunk)))
+                try ends[end].session.nextMessageByteCount(UnsafeRawBufferPointer(rebasing: $0.prefix(chunk)))
             }
             guard let count, wire.count >= count else { return false }
             ends[end].wire.removeFirst(count)
@@ -259,7 +259,7 @@ final class SessionPair {
         case .data(let id, let range):
             ends[end].payload[id.number, default: []] += plain[range]
             if ends[end].consumes {
-                ends[end].session.consumed(range.count, on: id, at: now.monotonic)
+                ends[end].session.recordConsumed(range.count, on: id, at: now.monotonic)
             }
         case .datagram(let id, let range):
             ends[end].datagrams[id.number, default: []].append(Array(plain[range]))

@@ -80,7 +80,7 @@ struct SessionHandshakeTests {
             (message[0], message[1]) = (UInt8(number & 0xFF), UInt8(number >> 8))
             return try FirstFlight(parsing: FirstFlight.encode(preamble, message: message, key: [1, 2, 3]))
         }
-        var answered = AnsweredFlights()
+        var answered = HandshakeReplayCache()
         let most = Limits.answeredFlightsMaximum
         for number in 0..<most { #expect(answered.insert(try flight(number))) }
         for number in 0..<most { #expect(!answered.insert(try flight(number))) }
@@ -262,10 +262,10 @@ struct SessionHandshakeTests {
             caller: domain.credential("client", key: 50), callee: domain.credential("web", key: 60))
         #expect(pair.ends[1].session.nextDeadline == pair.now.monotonic + Limits.handshakeTimeout)
         pair.advance(.milliseconds(Limits.handshakeTimeout.milliseconds - 1))
-        try pair.ends[1].session.passTime(at: pair.now)
+        try pair.ends[1].session.handleTimers(at: pair.now)
         pair.advance(.milliseconds(1))
         #expect(throws: SessionError.handshakeTimeout) {
-            try pair.ends[1].session.passTime(at: pair.now)
+            try pair.ends[1].session.handleTimers(at: pair.now)
         }
     }
 
@@ -290,7 +290,7 @@ struct SessionHandshakeTests {
             (16, true), (15, false),
         ] {
             let start: [UInt8] = [UInt8(length >> 8), UInt8(length & 255)]
-            let count = try? start.withUnsafeBytes { try pair.ends[0].session.unitByteCount($0) }
+            let count = try? start.withUnsafeBytes { try pair.ends[0].session.nextMessageByteCount($0) }
             #expect((count == length + 2) == isAllowed)
         }
     }

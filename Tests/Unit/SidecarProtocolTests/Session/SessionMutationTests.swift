@@ -253,7 +253,7 @@ struct SessionMutationTests {
         let pair = try SessionPair.established()
         for (length, isAllowed) in [(65_533, true), (65_534, false), (16, true), (15, false)] {
             let start: [UInt8] = [UInt8(length >> 8), UInt8(length & 255)]
-            let count = try? start.withUnsafeBytes { try pair.ends[1].session.unitByteCount($0) }
+            let count = try? start.withUnsafeBytes { try pair.ends[1].session.nextMessageByteCount($0) }
             #expect((count == length + 2) == isAllowed)
         }
         #expect(FrameHeader.bodyBytesMaximum == 65_510)

@@ -72,7 +72,9 @@ enum SessionProperties {
         let out = UnsafeMutableRawBufferPointer.allocate(byteCount: bytes.count, alignment: 1)
         defer { out.deallocate() }
         let count = try? bytes.withBytes { (bytes) throws(SessionError) -> Int? in
-            guard let count = try session.unitByteCount(bytes), count <= bytes.count else { return nil }
+            guard let count = try session.nextMessageByteCount(bytes), count <= bytes.count else {
+                return nil
+            }
             return try session.receive(bytes.slice(0..<count), into: out, at: now)
         }
         return count != nil

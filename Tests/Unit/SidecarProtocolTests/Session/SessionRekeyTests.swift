@@ -90,7 +90,7 @@ struct SessionRekeyTests {
         while pair.now.monotonic < MonotonicTime(nanoseconds: 1_000_000_000) + Limits.rekeyInterval {
             #expect(pair.ends.map(\.handshakes) == [1, 1])
             pair.advance(.seconds(10))
-            for end in 0...1 { try pair.ends[end].session.passTime(at: pair.now) }
+            for end in 0...1 { try pair.ends[end].session.handleTimers(at: pair.now) }
             // Within the skew that a peer's certificate is allowed.
             pair.now.wall = TestDomain.start
             pair.pump()
@@ -106,7 +106,7 @@ struct SessionRekeyTests {
         for _ in 0..<60 {
             pair.send([1], on: id, from: 0)
             pair.pump()
-            try pair.ends[0].session.passTime(at: pair.now)
+            try pair.ends[0].session.handleTimers(at: pair.now)
         }
         pair.pump()
         #expect(pair.ends.map(\.handshakes) == [2, 2])
@@ -118,7 +118,7 @@ struct SessionRekeyTests {
         pair.ends[0].session.beginRekey(at: pair.now.monotonic)
         pair.advance(Limits.silenceTimeout)
         #expect(throws: SessionError.handshakeTimeout) {
-            try pair.ends[0].session.passTime(at: pair.now)
+            try pair.ends[0].session.handleTimers(at: pair.now)
         }
     }
 
@@ -132,7 +132,7 @@ struct SessionRekeyTests {
         pair.pump()
         pair.advance(Limits.silenceTimeout)
         #expect(throws: SessionError.handshakeTimeout) {
-            try pair.ends[1].session.passTime(at: pair.now)
+            try pair.ends[1].session.handleTimers(at: pair.now)
         }
     }
 
@@ -158,27 +158,27 @@ struct SessionRekeyTests {
                 end.session.send(.head(PolicyHead(epoch: 1, hash: [UInt8](repeating: 1, count: 32))!))
             }
             pair.pump()
-            try session.passTime(at: pair.now)
+            try session.handleTimers(at: pair.now)
             pings.append(session.flushByteCount > 0)
             pair.pump()
         }
         #expect(pings == [false, false, false, true, false, false, false, true])
         pair.advance(Limits.silenceTimeout)
-        #expect(throws: SessionError.silence) { try session.passTime(at: pair.now) }
+        #expect(throws: SessionError.silence) { try session.handleTimers(at: pair.now) }
     }
 
     @Test("a silent peer is asked, and given up after its time")
     func silence() throws {
         let pair = try SessionPair.established()
         pair.advance(Limits.pingDuration)
-        try pair.ends[0].session.passTime(at: pair.now)
+        try pair.ends[0].session.handleTimers(at: pair.now)
         #expect(pair.ends[0].session.flushByteCount > 0)
         pair.advance(.milliseconds(5))
         pair.pump()
         #expect(pair.ends[0].session.roundTrip == .milliseconds(5))
         pair.advance(.milliseconds(Limits.silenceTimeout.milliseconds - 1))
-        try pair.ends[0].session.passTime(at: pair.now)
+        try pair.ends[0].session.handleTimers(at: pair.now)
         pair.advance(.milliseconds(1))
-        #expect(throws: SessionError.silence) { try pair.ends[0].session.passTime(at: pair.now) }
+        #expect(throws: SessionError.silence) { try pair.ends[0].session.handleTimers(at: pair.now) }
     }
 }

@@ -93,10 +93,10 @@ struct SessionStreamTests {
         pair.pump()
         #expect(pair.ends[1].payload[quick.number] == [7])
 
-        pair.ends[1].session.consumed(window / 2 - 1, on: slow, at: pair.now.monotonic)
+        pair.ends[1].session.recordConsumed(window / 2 - 1, on: slow, at: pair.now.monotonic)
         pair.pump()
         #expect(pair.ends[0].session.sendCredit(on: slow) == 0)
-        pair.ends[1].session.consumed(1, on: slow, at: pair.now.monotonic)
+        pair.ends[1].session.recordConsumed(1, on: slow, at: pair.now.monotonic)
         pair.pump()
         #expect(pair.ends[0].session.sendCredit(on: slow) == window / 2)
     }
@@ -120,11 +120,11 @@ struct SessionStreamTests {
     func growth() throws {
         let pair = try SessionPair.established()
         // Replaces the handshake's round trip of zero by one of 10 ms.
-        pair.ends[1].session.clocks.rekeyed(at: pair.now.monotonic)
+        pair.ends[1].session.clocks.recordRekeyFinished(at: pair.now.monotonic)
         pair.ends[1].session.appendPing(at: pair.now.monotonic)
         pair.advance(.milliseconds(10))
         pair.pump()
-        pair.ends[1].session.clocks.rekeyed(at: pair.now.monotonic)
+        pair.ends[1].session.clocks.recordRekeyFinished(at: pair.now.monotonic)
         let id = pair.openStream()
         for _ in 0..<40 { send(large, on: id, from: 0, in: pair) }
         #expect(
@@ -156,7 +156,7 @@ struct SessionStreamTests {
             var window = ReceiveWindow()
             let isWithin = window.receive(initial, at: begin)
             #expect(isWithin)
-            let given = window.take(
+            let given = window.consume(
                 initial, at: begin + duration, roundTrip: roundTrip, growthRoom: .max)
             #expect(given == grant)
         }
@@ -205,7 +205,8 @@ struct SessionStreamTests {
             let taken = step % 3 == 0 ? waiting : Int.random(in: 0...waiting, using: &numbers)
             let roundTrip = MonotonicTime.Duration(nanoseconds: step < 19_000 ? 0 : 300_000)
             credit +=
-                window.take(taken, at: now, roundTrip: roundTrip, growthRoom: .max, isAlone: step % 53 < 40)
+                window.consume(
+                    taken, at: now, roundTrip: roundTrip, growthRoom: .max, isAlone: step % 53 < 40)
                 - sent
             waiting -= taken
             #expect(isWithin && window.waitingByteCount == waiting && credit + waiting > 0)
@@ -224,7 +225,7 @@ struct SessionStreamTests {
         func drain(roundTrip: MonotonicTime.Duration?) -> Int {
             for _ in 0..<8 {
                 _ = window.receive(window.credit, at: now)
-                _ = window.take(window.waitingByteCount, at: now, roundTrip: roundTrip, growthRoom: .max)
+                _ = window.consume(window.waitingByteCount, at: now, roundTrip: roundTrip, growthRoom: .max)
             }
             return window.credit
         }
@@ -238,12 +239,12 @@ struct SessionStreamTests {
         arguments: [(50_000, 2), (3_000_000, 8), (30_000_000, 2)] as [(UInt64, UInt64)])
     func firstPings(nanoseconds: UInt64, expected: UInt64) {
         var now = MonotonicTime(nanoseconds: 1)
-        var clocks = SessionClocks(start: now, isInitiator: true)
+        var clocks = SessionTimers(start: now, isInitiator: true)
         var number: UInt64
         repeat {
             number = clocks.nextPing(at: now)
             now = now + MonotonicTime.Duration(nanoseconds: nanoseconds)
-        } while clocks.answered(number, at: now) && number < 100
+        } while clocks.recordPong(number, at: now) && number < 100
         #expect(number == expected)
     }
 
@@ -254,7 +255,7 @@ struct SessionStreamTests {
         func drain(room: Int) -> Int {
             let isWithin = window.receive(window.credit, at: now)
             #expect(isWithin)
-            return window.take(
+            return window.consume(
                 window.waitingByteCount, at: now, roundTrip: .milliseconds(1), growthRoom: room)
         }
         let initial = Limits.streamWindowInitialBytes
@@ -332,7 +333,7 @@ struct SessionStreamTests {
         pair.pump()
         let gate = DecisionGate()
         _ = pair.ends[1].session.attach(id, permit: allowed(gate))
-        gate.raise()
+        gate.advanceEpoch()
         pair.send([1], on: id, from: 0)
         pair.pump()
         #expect(pair.ends[1].payload.isEmpty)

@@ -15,7 +15,7 @@ import Testing
         configuration.accepts = [.init(from: IdentityPattern(namespace: .any, name: .any), ports: [])]
         let read = try WorkloadConfiguration(canonical: configuration.encoded())
         #expect(read == configuration && read.servesDetectedPorts && read.contradictions().isEmpty)
-        return read.served(of: listeners).map(\.description)
+        return read.servedPorts(of: listeners).map(\.description)
     }
 
     private let open = ProgramListener(ServicePort(8086, .tcp), isLocal: false)
@@ -83,7 +83,7 @@ import Testing
         let datagrams = [49_999, 50_000, 50_100, 50_101, 8_000].map { ServicePort($0, .udp) }
         let listeners = (datagrams + [ServicePort(8_001, .tcp)]).map { ProgramListener($0, isLocal: false) }
         #expect(
-            read.served(of: listeners + [open]).map(\.description) == [
+            read.servedPorts(of: listeners + [open]).map(\.description) == [
                 "7000/tcp", "8001/tcp", "50000/udp", "50100/udp",
             ])
         for text in ["2-1", "0-5", "1-65536", "1-2-3", "1-", "-1", "1-2/sctp", "1-2:3", "1--2"] {

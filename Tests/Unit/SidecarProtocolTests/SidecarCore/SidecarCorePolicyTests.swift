@@ -145,7 +145,7 @@ import Testing
         now.monotonic = now.monotonic + Limits.policyArrivalDuration
         _ = hand(.deadline)
         #expect(state.ends[1].core.status.policy?.isBehind == false && state.isMoving)
-        let effects = hand(.policyRead(.success(try ReadPolicy(canonical: read)), as: policy.head))
+        let effects = hand(.policyRead(.success(try ParsedPolicy(canonical: read)), as: policy.head))
         #expect(state.ends[1].core.status.policy?.head == policy.head)
         #expect(
             effects.contains { if case .persistPolicy(policy.encoded) = $0 { true } else { false } })

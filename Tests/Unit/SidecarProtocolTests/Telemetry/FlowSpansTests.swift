@@ -96,7 +96,7 @@ struct FlowSpansTests {
     }
 
     private func spans(_ records: [FlowRecord]) throws -> [Message] {
-        let request = try #require(Message(FlowSpans.request(records, from: source)))
+        let request = try #require(Message(FlowSpans.encodeExportRequest(records, from: source)))
         let resource = try #require(request.messages(1).first)
         #expect(
             resource.messages(1).first?.attributes(1) == [

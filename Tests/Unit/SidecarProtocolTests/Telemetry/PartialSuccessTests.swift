@@ -35,21 +35,21 @@ struct PartialSuccessTests {
                         decisionEpoch: 1, bytesSent: 0, bytesReceived: 0, durationMilliseconds: 0, reason: nil
                     ), at: start)
             }
-            _ = queue.take(at: start, isLast: true)
+            _ = queue.takeNextBatch(at: start, isLast: true)
             return queue
         }
         var partly = queue()
-        partly.replied(.taken, at: start, rejected: 2)
+        partly.handleReply(.taken, at: start, rejected: 2)
         #expect(partly.sentCount == 3 && partly.droppedCount == 2)
         var busy = queue()
-        busy.replied(.later, at: start, wait: .seconds(25))
+        busy.handleReply(.later, at: start, wait: .seconds(25))
         #expect(busy.deadline == start + .seconds(25))
         var shy = queue()
-        shy.replied(.later, at: start, wait: .seconds(25), jitter: 255)
+        shy.handleReply(.later, at: start, wait: .seconds(25), jitter: 255)
         let pause = (shy.deadline ?? start) - start
         #expect(pause > .seconds(25) && pause < .seconds(32))
         var greedy = queue()
-        greedy.replied(.later, at: start, wait: .seconds(1_000_000))
+        greedy.handleReply(.later, at: start, wait: .seconds(1_000_000))
         #expect(greedy.deadline == start + Limits.spanWaitMaximum)
     }
 }

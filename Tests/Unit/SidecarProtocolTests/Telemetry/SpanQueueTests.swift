@@ -28,15 +28,15 @@ struct SpanQueueTests {
     func gathering() {
         var few = queue(3)
         #expect(few.deadline == start + Limits.spanGathering)
-        let early = few.take(at: start)
+        let early = few.takeNextBatch(at: start)
         #expect(early.isEmpty)
-        let due = few.take(at: start + Limits.spanGathering)
+        let due = few.takeNextBatch(at: start + Limits.spanGathering)
         #expect(due.count == 3 && few.isSending && few.deadline == nil)
         var many = queue(Limits.spanBatchMaximum + 1)
         #expect(many.deadline == start)
-        let full = many.take(at: start)
+        let full = many.takeNextBatch(at: start)
         #expect(full.count == Limits.spanBatchMaximum)
-        many.replied(.taken, at: start)
+        many.handleReply(.taken, at: start)
         #expect(many.sentCount == UInt64(Limits.spanBatchMaximum) && !many.isEmpty)
     }
 
@@ -44,10 +44,10 @@ struct SpanQueueTests {
     func limit() {
         var queue = queue(Limits.spanQueueMaximum)
         #expect(queue.droppedCount == 0)
-        _ = queue.take(at: start)
+        _ = queue.takeNextBatch(at: start)
         let isTaken = queue.append(record(), at: start)
         #expect(!isTaken && queue.droppedCount == 1)
-        queue.replied(.taken, at: start)
+        queue.handleReply(.taken, at: start)
         let fits = queue.append(record(), at: start)
         #expect(fits && queue.droppedCount == 1)
     }
@@ -59,22 +59,22 @@ struct SpanQueueTests {
         var spans: [UInt64] = []
         for _ in 0..<8 {
             now = queue.deadline ?? now
-            let batch = queue.take(at: now)
+            let batch = queue.takeNextBatch(at: now)
             #expect(batch.count == 2)
-            queue.replied(.later, at: now)
+            queue.handleReply(.later, at: now)
             spans.append(((queue.deadline ?? now) - now).milliseconds / 1000)
         }
         #expect(spans == [2, 4, 8, 16, 30, 30, 30, 30])
-        _ = queue.take(at: queue.deadline ?? now)
-        queue.replied(.taken, at: now)
+        _ = queue.takeNextBatch(at: queue.deadline ?? now)
+        queue.handleReply(.taken, at: now)
         #expect(queue.isEmpty && queue.sentCount == 2 && queue.droppedCount == 0)
     }
 
     @Test("what a collector refuses permanently is dropped; HTTP says which is which")
     func refused() {
         var queue = queue(2)
-        _ = queue.take(at: start, isLast: true)
-        queue.replied(SpanQueue.reply(status: 400), at: start)
+        _ = queue.takeNextBatch(at: start, isLast: true)
+        queue.handleReply(SpanQueue.reply(status: 400), at: start)
         #expect(queue.isEmpty && queue.droppedCount == 2)
         #expect([200, 202, 204].allSatisfy { SpanQueue.reply(status: $0) == .taken })
         #expect([429, 502, 503, 504].allSatisfy { SpanQueue.reply(status: $0) == .later })

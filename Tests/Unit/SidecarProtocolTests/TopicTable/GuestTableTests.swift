@@ -19,7 +19,7 @@ struct GuestTableTests {
     private func register(_ count: Int = 1) throws -> GuestRegister {
         var register = GuestRegister()
         for number in 0..<count {
-            try register.invite(
+            try register.addToken(
                 SHA256.hash([UInt8(number)]), toRun: patterns("web"), for: .seconds(1_000), bundle: [],
                 at: now)
         }
@@ -27,7 +27,7 @@ struct GuestTableTests {
     }
 
     private func issuer(_ trust: TrustFixture, host: String = "pod") throws -> Certificate {
-        try register().tokens[0].admit(
+        try register().tokens[0].guestCertificateContents(
             TrustRequest(host: host, issuerKey: key.publicKey), to: trust.bundle.trustDomain, serial: 1,
             at: now
         ).signed(by: trust.rootKeys)
@@ -60,16 +60,16 @@ struct GuestTableTests {
         let request = TrustRequest(host: "pod", issuerKey: key.publicKey)
         let (end, id, names) = (now + .seconds(1_000), full.tokens[5].id, try patterns("web"))
         #expect(throws: JoinRefusal.guestTokenExpired(end)) {
-            try full.tokens[0].admit(request, to: "a", serial: 1, at: end)
+            try full.tokens[0].guestCertificateContents(request, to: "a", serial: 1, at: end)
         }
         #expect(throws: JoinRefusal.tooManyGuestTokens) {
-            try full.invite(SHA256.hash([]), toRun: names, for: .seconds(9), bundle: [], at: now)
+            try full.addToken(SHA256.hash([]), toRun: names, for: .seconds(9), bundle: [], at: now)
         }
         full.cancel { $0 == id }
         #expect(throws: JoinRefusal.guestTokenCancelled) {
-            try full.token(proving: [5])?.admit(request, to: "a", serial: 1, at: now)
+            try full.token(proving: [5])?.guestCertificateContents(request, to: "a", serial: 1, at: now)
         }
-        try full.invite(SHA256.hash([]), toRun: names, for: .seconds(9), bundle: [], at: now)
+        try full.addToken(SHA256.hash([]), toRun: names, for: .seconds(9), bundle: [], at: now)
         #expect(full.token(proving: [5]) == nil && full.token(proving: []) != nil)
         #expect(
             !full.tokens[0].expiresSoon(at: now + .seconds(899))

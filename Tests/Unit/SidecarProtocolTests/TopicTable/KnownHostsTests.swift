@@ -131,13 +131,13 @@ struct KnownHostsTests {
         let keyID = [UInt8](repeating: 4, count: 16)
         for number in 0...Limits.registeredHostsMaximum {
             let time = now.wall + .seconds(UInt64(number))
-            let isUpdate = known.saw(KnownHost(name: "h\(number)", issuerKeyID: keyID, at: time))
+            let isUpdate = known.recordSighting(KnownHost(name: "h\(number)", issuerKeyID: keyID, at: time))
             #expect(isUpdate)
         }
         #expect(known.hosts.count == Limits.registeredHostsMaximum)
         #expect(known.hosts["h0"] == nil && known.hosts["h1"] != nil)
         #expect(try KnownHosts(canonical: known.encoded()).hosts == known.hosts)
-        let forgot = [known.forget(issuers: [keyID]), known.forget(issuers: [keyID])]
+        let forgot = [known.removeHosts(issuers: [keyID]), known.removeHosts(issuers: [keyID])]
         #expect(forgot == [true, false] && known.hosts.isEmpty)
     }
 }

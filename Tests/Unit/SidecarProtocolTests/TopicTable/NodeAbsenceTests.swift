@@ -9,8 +9,8 @@ struct NodeAbsenceTests {
     func spreads() {
         let chances = (0..<50).map { UInt64($0) &* 0x9E37_79B9_7F4A_7C15 }
         let pauses = chances.map { chance in
-            var absence = NodeAbsence()
-            return absence.pause(isLaunching: false, chance: chance)
+            var absence = NodeStartBackoff()
+            return absence.nextDelay(isLaunching: false, chance: chance)
         }.sorted()
         #expect(pauses[49] <= Limits.nodeRequestSpread)
         // A node listens some 50 ms after it was asked for.
@@ -20,8 +20,8 @@ struct NodeAbsenceTests {
     @Test(
         "unsuccessful requests for a node back off up to a limit, and never stop", arguments: [true, false])
     func backsOff(isLaunching: Bool) {
-        var absence = NodeAbsence()
-        let pauses = (0..<80).map { _ in absence.pause(isLaunching: isLaunching, chance: .max - 7) }
+        var absence = NodeStartBackoff()
+        let pauses = (0..<80).map { _ in absence.nextDelay(isLaunching: isLaunching, chance: .max - 7) }
         let most = isLaunching ? Limits.nodeRequestDelayMaximum : Limits.nodeRequestSpreadMaximum
         #expect(pauses.allSatisfy { $0.milliseconds <= most.milliseconds * 3 / 2 })
         if isLaunching {

@@ -23,8 +23,8 @@ import Workloads
         .zone(nil), .unknown(kind: 99),
     ]
 
-    static let number = CallNumber([UInt8](repeating: 4, count: 16))!
-    static let route = CallRoute(
+    static let number = CallbackID([UInt8](repeating: 4, count: 16))!
+    static let route = RoutedCallbackRequest(
         number: number, callee: TrustFixture.instance(5), issuerKeyID: [UInt8](repeating: 6, count: 16),
         sealed: [7])
     static let endpoint = Endpoint(IPAddress(v4: 1), 7400)

@@ -99,5 +99,7 @@ extension [TopicTable.Effect] {
         }
     }
 
-    var persisted: [SavedMemory] { (try? SavedMemory.list(persistedBytes))?.memories ?? [] }
+    var persisted: [SavedInstanceRecord] {
+        (try? SavedInstanceRecord.decodeList(persistedBytes))?.memories ?? []
+    }
 }

@@ -121,7 +121,7 @@ import Testing
 
     @Test("a policy that isn't the domain's is refused, and its client told why")
     mutating func refused() throws {
-        let forged = try policies.document().sealed(
+        let forged = try policies.document().signedWithoutValidation(
             by: TrustFixture.signing(0x51), certificate: policies.certificate)
         let client = here.connect(1)
         let effects = Self.apply(forged, to: &here, from: client)
@@ -140,7 +140,7 @@ import Testing
         let certificate = try PolicyFixture.contents(
             of: policies.trust.bundle.trustDomain, key: key.publicKey
         ).signed(by: other)
-        let policy = try policies.document().sealed(by: key, certificate: certificate)
+        let policy = try policies.document().signedWithoutValidation(by: key, certificate: certificate)
         let client = here.connect(1)
         #expect(Self.sent(Self.apply(policy, to: &here, from: client), to: client).count == 1)
         #expect(here.table.signedPolicy == nil)

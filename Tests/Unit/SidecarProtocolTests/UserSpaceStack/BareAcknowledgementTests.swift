@@ -19,19 +19,19 @@ struct BareAcknowledgementTests {
     func overtaken(number: UInt32) throws {
         let earlier = try #require(read(frame(number: number)))
         let later = try #require(read(frame(number: number &+ 1)))
-        #expect(earlier.isOvertaken(by: later))
-        #expect(!later.isOvertaken(by: earlier))
-        #expect(!earlier.isOvertaken(by: earlier), "it may tell of a loss, or of an open window")
+        #expect(earlier.isSuperseded(by: later))
+        #expect(!later.isSuperseded(by: earlier))
+        #expect(!earlier.isSuperseded(by: earlier), "it may tell of a loss, or of an open window")
     }
 
     @Test("an acknowledgement of another connection supersedes nothing")
     func other() throws {
         let earlier = try #require(read(frame()))
-        #expect(!earlier.isOvertaken(by: try #require(read(frame(to: 40_001, number: 2000)))))
+        #expect(!earlier.isSuperseded(by: try #require(read(frame(to: 40_001, number: 2000)))))
         var sample = SampleFrames(to: SampleFrames.own)
         sample.source = IPv4Address(198, 18, 7, 9)
         let outsider = sample.tcp(80, 40_000, .ack, sequence: 7, acknowledgement: 2000)
-        #expect(!earlier.isOvertaken(by: try #require(read(outsider))))
+        #expect(!earlier.isSuperseded(by: try #require(read(outsider))))
     }
 
     @Test(

@@ -51,12 +51,12 @@ struct FrameTests {
             ] {
                 var frame = whole
                 frame.replaceSubrange(offset..<offset + 2, with: numbers.bytes(2))
-                frame.withUnsafeMutableBytes(OffloadedChecksum.complete)
+                frame.withUnsafeMutableBytes(OffloadedChecksum.fillIn)
                 #expect(frame == whole)
 
                 let damaged = numbers.mutated(whole)
                 frame = damaged
-                frame.withUnsafeMutableBytes(OffloadedChecksum.complete)
+                frame.withUnsafeMutableBytes(OffloadedChecksum.fillIn)
                 #expect(frame.indices.allSatisfy { frame[$0] == damaged[$0] || $0 / 2 == offset / 2 })
             }
         }
@@ -74,7 +74,7 @@ struct FrameTests {
         let segment = try #require(frame.tcp)
         #expect(segment.sourcePort == 4321 && segment.destinationPort == 443)
         #expect(segment.sequence == 7 && segment.acknowledgement == 9)
-        #expect(segment.flags == [.ack, .push] && segment.dataCount == 3 && !segment.isOpening)
+        #expect(segment.flags == [.ack, .push] && segment.dataCount == 3 && !segment.isInitialSYN)
     }
 
     @Test("padding after the packet isn't taken for data")

@@ -44,7 +44,7 @@ struct FrameWriterTests {
             source: IPv4Endpoint(SampleFrames.peer, 53), destination: IPv4Endpoint(SampleFrames.own, 4000))
         for count in 0...130 {
             let data = numbers.bytes(count)
-            let frames = writer.datagram(tuple, data)
+            let frames = writer.datagramFrames(tuple, data)
             #expect(frames.count == 1)
             let datagram = try #require(frames[0].udp)
             #expect(Array(frames[0][datagram.data]) == data)
@@ -58,7 +58,7 @@ struct FrameWriterTests {
         let tuple = FourTuple(
             source: IPv4Endpoint(SampleFrames.peer, 53), destination: IPv4Endpoint(SampleFrames.own, 4000))
         let data = (0..<Limits.datagramBytesMaximum).map { UInt8(truncatingIfNeeded: $0 &* 31) }
-        let frames = writer.datagram(tuple, data)
+        let frames = writer.datagramFrames(tuple, data)
         #expect(frames.count == 5)
         var whole: [UInt8] = []
         for (index, frame) in frames.enumerated() {
@@ -71,7 +71,7 @@ struct FrameWriterTests {
             whole += frame[34...]
         }
         #expect(Array(whole[8...]) == data)
-        #expect(writer.datagram(tuple, data + [0]).isEmpty)
+        #expect(writer.datagramFrames(tuple, data + [0]).isEmpty)
     }
 
     @Test("an echo reply returns identifier, number and data")
@@ -90,7 +90,7 @@ struct FrameWriterTests {
     func unreachable() throws {
         let frame = SampleFrames().udp(1111, 2222, data: Array(repeating: 7, count: 300))
         let question = try #require(frame.ipv4)
-        let answer = writer.unreachable(
+        let answer = writer.unreachableFrame(
             .administrativelyProhibited, answering: question, in: frame.span.bytes,
             from: MeshRange.original.gateway)
         let message = try #require(answer.icmp)
@@ -103,7 +103,7 @@ struct FrameWriterTests {
     func others() throws {
         let request = SampleFrames().arp()
         let packet = try #require(request.arp)
-        let answer = writer.answer(to: packet)
+        let answer = writer.arpReply(to: packet)
         #expect(Array(answer[0..<6]) == Array(request[6..<12]))
         #expect(answer[22..<28].hex == "5255c6120001")
         #expect(Array(answer[28..<32]) == Array(request[38..<42]))

@@ -31,8 +31,8 @@ final class GateBench {
         }
     }
 
-    func answer(_ id: StackQuestionID, _ answer: StackAnswer) -> [StackGate.Effect] {
-        collect { gate, now, effects in gate.answer(id, answer, at: now, effects: &effects) }
+    func answer(_ id: StackConnectionID, _ answer: StackAnswer) -> [StackGate.Effect] {
+        collect { gate, now, effects in gate.handleSidecarAnswer(id, answer, at: now, effects: &effects) }
     }
 
     func tick() -> [StackGate.Effect] {
@@ -59,39 +59,41 @@ final class GateBench {
 
     /// - Parameter isAtEnd: whether the socket has really ended, if the frame has a FIN.
     func passes(_ frame: [UInt8], isAtEnd: Bool = true) -> StackGate.FrameVerdict {
-        gate.passes(frame.span.bytes, at: now) { _, _ in isAtEnd }
+        gate.filterSlirpFrame(frame.span.bytes, at: now) { _, _ in isAtEnd }
     }
 
     func review(_ flow: StackFlow, _ queues: SocketQueues = SocketQueues(hasToWrite: false)) -> [StackGate
         .Effect]
     {
-        collect { gate, now, effects in gate.review(flow, queues, at: now, effects: &effects) }
+        collect { gate, now, effects in gate.advanceClosing(flow, queues, at: now, effects: &effects) }
     }
 
     func finish(_ tuple: FourTuple) -> [StackGate.Effect] {
-        collect { gate, _, effects in gate.finish(tuple, effects: &effects) }
+        collect { gate, _, effects in gate.handlePeerFIN(tuple, effects: &effects) }
     }
 
-    func broke(_ flow: StackFlow) { gate.socketClosed(flow, hasError: true, hasToWrite: false, at: now) }
+    func broke(_ flow: StackFlow) {
+        gate.handleSocketHangUp(flow, hasError: true, hasToWrite: false, at: now)
+    }
 
     func reset(_ tuple: FourTuple) -> [StackGate.Effect] {
         collect { gate, _, effects in gate.reset(tuple, effects: &effects) }
     }
 
     func disown(_ tuple: FourTuple) -> [StackGate.Effect] {
-        collect { gate, _, effects in gate.disown(tuple, effects: &effects) }
+        collect { gate, _, effects in gate.resetOrphanedConnection(tuple, effects: &effects) }
     }
 
-    func registered(_ flow: StackFlow?) -> StackQuestionID? {
-        gate.registered(flow, at: now, effects: &effects)
+    func registered(_ flow: StackFlow?) -> StackConnectionID? {
+        gate.handleSocketOpened(flow, at: now, effects: &effects)
     }
 
     func unregistered(_ flow: StackFlow?) -> [StackGate.Effect] {
-        collect { gate, now, effects in gate.unregistered(flow, at: now, effects: &effects) }
+        collect { gate, now, effects in gate.handleSocketClosed(flow, at: now, effects: &effects) }
     }
 
     /// The question that a SYN to `destination` raises.
-    func question(_ frame: [UInt8]) -> StackQuestionID? {
+    func question(_ frame: [UInt8]) -> StackConnectionID? {
         for case .report(.question(let id, _)) in receive(frame) { return id }
         return nil
     }

@@ -97,8 +97,8 @@ extension SampleFrames {
 
 /// A frame's contents, as the readers under test see them.
 extension [UInt8] {
-    var flaw: EthernetFrame.Flaw? {
-        do throws(EthernetFrame.Flaw) { _ = try EthernetFrame(span.bytes) } catch { return error }
+    var flaw: EthernetFrame.ParseError? {
+        do throws(EthernetFrame.ParseError) { _ = try EthernetFrame(span.bytes) } catch { return error }
         return nil
     }
 

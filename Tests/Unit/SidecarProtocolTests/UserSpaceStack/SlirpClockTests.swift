@@ -22,7 +22,9 @@ import Testing
     func speed() {
         let start = milliseconds(.seconds(1_000))
         #expect(milliseconds(.seconds(1_300)) - start == 240_000)
-        #expect(SlirpClock.wait(400) == 500 && SlirpClock.wait(1) == 2 && SlirpClock.wait(0) == 0)
-        #expect(SlirpClock.wait(.max) == .max)
+        #expect(
+            SlirpClock.realMilliseconds(400) == 500 && SlirpClock.realMilliseconds(1) == 2
+                && SlirpClock.realMilliseconds(0) == 0)
+        #expect(SlirpClock.realMilliseconds(.max) == .max)
     }
 }

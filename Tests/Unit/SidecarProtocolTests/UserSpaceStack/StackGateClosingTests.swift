@@ -37,8 +37,9 @@ struct StackGateClosingTests {
         #expect(
             effects.first
                 == (side == .peer
-                    ? .report(.ended(StackQuestionID(number: 1), isClean: true)) : .closeInOrder(bench.flow)))
-        #expect(bench.gate.gate.flowsUnderReview.isEmpty && bench.gate.gate.hasPassedEnd(bench.flow))
+                    ? .report(.ended(StackConnectionID(number: 1), isClean: true))
+                    : .closeInOrder(bench.flow)))
+        #expect(bench.gate.gate.flowsUnderReview.isEmpty && bench.gate.gate.hasForwardedFIN(bench.flow))
     }
 
     @Test(
@@ -66,7 +67,7 @@ struct StackGateClosingTests {
         bench.gate.gate.exchangesEnds = exchangesEnds
         _ = bench.gate.receive(bench.workload([.rst, .ack], 1001, acknowledging: 501))
         let expected: [StackReport] =
-            exchangesEnds ? [.ended(StackQuestionID(number: 1), isClean: false)] : []
+            exchangesEnds ? [.ended(StackConnectionID(number: 1), isClean: false)] : []
         #expect(bench.gate.unregistered(bench.flow).reports == expected)
     }
 

@@ -60,11 +60,11 @@ struct StackGateEgressTests {
             return effects.contains { if case .report(.datagram) = $0 { true } else { false } }
         }
         #expect(!isHandedOver("mesh"))
-        bench.gate.serve(server)
+        bench.gate.preauthorize(server)
         #expect(isHandedOver("mesh") && isHandedOver("org"))
         #expect(bench.allow(server, .udp, until: nil))
         #expect(!isHandedOver("org") && isHandedOver("mesh"))
-        bench.gate.withdraw(server)
+        bench.gate.removePreauthorization(server)
         #expect(!isHandedOver("mesh"))
     }
 
@@ -141,7 +141,7 @@ struct StackGateEgressTests {
         #expect(bench.allow(Self.https, .tcp, until: nil))
         _ = bench.receive(out())
         bench.effects.removeAll()
-        bench.gate.failed(Self.flow, at: bench.now, effects: &bench.effects)
+        bench.gate.handleOpenFailure(Self.flow, at: bench.now, effects: &bench.effects)
         #expect(
             bench.effects.egress.map(\.event) == [.closed(.finished, sent: 0, received: 0, milliseconds: 0)])
     }

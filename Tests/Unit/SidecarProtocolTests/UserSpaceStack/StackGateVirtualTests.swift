@@ -9,7 +9,7 @@ struct StackGateVirtualTests {
     @Test("where an address is served its connections are let in unasked, until it is withdrawn")
     func served() throws {
         let bench = GateBench()
-        bench.gate.serve(Self.peerFlow.destination)
+        bench.gate.preauthorize(Self.peerFlow.destination)
         let first = bench.receive(SampleFrames().tcp())
         #expect(first == [.forward(Self.peerFlow.destination), .input(Self.peerFlow)])
         // Sent again: the same connection, which is opening.
@@ -18,7 +18,7 @@ struct StackGateVirtualTests {
         let second = bench.receive(SampleFrames().tcp(40_001))
         #expect(second.count == 1 && second.reachesStack)
         #expect(bench.question(SampleFrames().tcp(40_002, 81)) != nil, "another port is asked for")
-        bench.gate.withdraw(Self.peerFlow.destination)
+        bench.gate.removePreauthorization(Self.peerFlow.destination)
         #expect(bench.question(SampleFrames().tcp(40_003)) != nil)
     }
 
@@ -26,7 +26,7 @@ struct StackGateVirtualTests {
         "connections that are let in unasked count, and those beyond the cap are refused", arguments: [2, 3])
     func servedBeyondCap(count: Int) throws {
         let bench = GateBench(flowsMaximum: 2)
-        bench.gate.serve(Self.peerFlow.destination)
+        bench.gate.preauthorize(Self.peerFlow.destination)
         var last: [StackGate.Effect] = []
         for index in 0..<count { last = bench.receive(SampleFrames().tcp(40_000 + UInt16(index))) }
         #expect(last.reachesStack == (count == 2))
@@ -38,9 +38,9 @@ struct StackGateVirtualTests {
     func servedMaximum(beyond: Int) {
         let bench = GateBench()
         for index in 0..<Limits.stackForwardsMaximum - 1 + beyond {
-            bench.gate.serve(IPv4Endpoint(IPv4Address(198, 18, 9, 9), UInt16(1000 + index)))
+            bench.gate.preauthorize(IPv4Endpoint(IPv4Address(198, 18, 9, 9), UInt16(1000 + index)))
         }
-        bench.gate.serve(Self.peerFlow.destination)
+        bench.gate.preauthorize(Self.peerFlow.destination)
         #expect((bench.question(SampleFrames().tcp()) != nil) == (beyond == 1))
     }
 
@@ -175,7 +175,7 @@ struct StackGateVirtualTests {
         let frame = try #require(bench.effects.frames.first)
         #expect(frame.udp.map { Array(frame[$0.data]) } == [9, 8])
         bench.effects.removeAll()
-        bench.gate.unreachable(tuple, effects: &bench.effects)
+        bench.gate.sendPortUnreachable(tuple, effects: &bench.effects)
         #expect(bench.effects.frames.first?.icmp?.code == 3)
     }
 
@@ -188,7 +188,7 @@ struct StackGateVirtualTests {
         let elsewhere = FourTuple(
             source: IPv4Endpoint(SampleFrames.peer, 1), destination: IPv4Endpoint(SampleFrames.outside, 2))
         bench.gate.deliver(elsewhere, [1], effects: &bench.effects)
-        bench.gate.unreachable(elsewhere, effects: &bench.effects)
+        bench.gate.sendPortUnreachable(elsewhere, effects: &bench.effects)
         #expect(bench.effects.isEmpty)
     }
 

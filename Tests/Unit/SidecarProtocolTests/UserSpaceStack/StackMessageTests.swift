@@ -16,10 +16,10 @@ struct StackMessageTests {
         counters.frames = 1
         counters.unreported = .max
         return [
-            .backlog(connections: 1, bytes: .max), .ended(StackQuestionID(number: 3), isClean: true),
-            .ended(StackQuestionID(number: 3), isClean: false), .ready, .settled,
-            .question(StackQuestionID(number: 1), tuple),
-            .flow(StackQuestionID(number: .max), tuple),
+            .backlog(connections: 1, bytes: .max), .ended(StackConnectionID(number: 3), isClean: true),
+            .ended(StackConnectionID(number: 3), isClean: false), .ready, .settled,
+            .question(StackConnectionID(number: 1), tuple),
+            .flow(StackConnectionID(number: .max), tuple),
             .datagram(tuple, []), .datagram(tuple, [1, 2, 3]), .counters(counters),
             .egress(EgressReport(.tcp, tuple, .opened)),
             .egress(EgressReport(.udp, tuple, .refused(.limit, attempts: .max))),
@@ -30,7 +30,7 @@ struct StackMessageTests {
 
     static var commands: [StackCommand] {
         [
-            .answer(StackQuestionID(number: 7), .open), .answer(StackQuestionID(number: 7), .wait),
+            .answer(StackConnectionID(number: 7), .open), .answer(StackConnectionID(number: 7), .wait),
             .exchangeEnds, .abandon, .finish(tuple), .resetAfterData(tuple),
             .settle, .disown(tuple), .serve(tuple.destination), .withdraw(tuple.destination),
             .datagram(tuple, [9]), .unreachable(tuple), .reset(tuple),

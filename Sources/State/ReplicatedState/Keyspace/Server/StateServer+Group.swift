@@ -114,7 +114,7 @@ extension StateServer {
         let script = keyspace.arguments[1]
         let digest = ScriptCache.digest(script)
         if scripts[digest] != nil { return true }
-        guard (try? ScriptHeader(script)) != nil, hooks.scriptEngine?.problem(of: script) == nil,
+        guard (try? ScriptHeader(script)) != nil, hooks.scriptEngine?.validationError(of: script) == nil,
             scripts.count < Limits.stateScriptsMaximum
         else { return false }
         scripts.add(script, digest)

@@ -5,7 +5,7 @@ import Primitives
 /// An interpreter for scripts. Calls are synchronous: they return when the script has finished or was stopped.
 package protocol ScriptEngine: AnyObject {
     /// Returns nil if the script can be run, and otherwise Redis's error message without its error code.
-    func problem(of script: ByteString) -> String?
+    func validationError(of script: ByteString) -> String?
 
     /// Runs the code of a library, which registers its functions.
     func load(_ library: ByteString, code: ByteString) -> LibraryLoading
@@ -18,11 +18,11 @@ package protocol ScriptEngine: AnyObject {
     ) -> [UInt8]
 
     /// Sets the clients that will wait while the next script runs. Called with nil when that script has finished.
-    func note(waiting clients: WaitingClients?)
+    func setClients(waiting clients: WaitingClients?)
 }
 
 extension ScriptEngine {
-    package func note(waiting clients: WaitingClients?) {}
+    package func setClients(waiting clients: WaitingClients?) {}
 }
 
 package enum Script {
@@ -66,7 +66,7 @@ extension StateServer {
         let digest = ScriptCache.digest(script)
         if scripts[digest] == nil {
             _ = try ScriptHeader(script)
-            if let problem = engine.problem(of: script) { throw RedisError(problem) }
+            if let problem = engine.validationError(of: script) { throw RedisError(problem) }
             try keep(script, digest)
         }
         try run(.text(script), ScriptHeader(script), engine, isReadOnly)
@@ -107,11 +107,11 @@ extension StateServer {
         let database = keyspace.selected
         keyspace.mayWait = false
         keyspace.isInScript = true
-        engine.note(waiting: waitingClients)
+        engine.setClients(waiting: waitingClients)
         let reply = engine.run(script, keys: keys, arguments: rest, version: version) { words, version in
             callFromScript(words, version, scriptRun)
         }
-        engine.note(waiting: nil)
+        engine.setClients(waiting: nil)
         keyspace.mayWait = mayWait
         keyspace.isInScript = false
         keyspace.reply.version = version
@@ -221,7 +221,7 @@ extension StateServer {
     mutating func loadScript() throws(RedisError) {
         let script = keyspace.arguments[2]
         _ = try ScriptHeader(script)
-        if let problem = try engine().problem(of: script) { throw RedisError(problem) }
+        if let problem = try engine().validationError(of: script) { throw RedisError(problem) }
         let digest = ScriptCache.digest(script)
         try keep(script, digest)
         keyspace.reply.bulk(digest)

@@ -15,7 +15,7 @@ import Identity
 import Primitives
 
 /// Identifies a callback request: 16 random bytes that are used only once.
-package struct CallNumber: Hashable, Sendable {
+package struct CallbackID: Hashable, Sendable {
     package let bytes: [UInt8]
 
     /// Creates a callback number, or returns nil unless there are exactly 16 bytes.
@@ -28,7 +28,7 @@ package struct CallNumber: Hashable, Sendable {
     package init(_ flight: FirstFlight) { bytes = flight.preamble.topic.bytes }
 
     /// Returns the first message that the callee sends on a callback connection, which carries this number.
-    package func flight(of domain: TrustDomainID, _ key: DiscoveryKey) -> [UInt8] {
+    package func firstFlight(of domain: TrustDomainID, _ key: DiscoveryKey) -> [UInt8] {
         let versions = Preamble.versions
         let preamble = Preamble(
             pattern: .called, offered: versions, chosen: versions.upperBound, domain: domain,
@@ -37,14 +37,14 @@ package struct CallNumber: Hashable, Sendable {
     }
 }
 
-package struct CallRequest: Hashable, Sendable {
-    package var number: CallNumber
+package struct CallbackRequest: Hashable, Sendable {
+    package var number: CallbackID
     package var callee: InstanceID
     /// The endpoints at which the caller, or its host's node, accepts connections.
     package var endpoints: [Endpoint]
     package var time: WallTime
 
-    package init(number: CallNumber, callee: InstanceID, endpoints: [Endpoint], time: WallTime) {
+    package init(number: CallbackID, callee: InstanceID, endpoints: [Endpoint], time: WallTime) {
         self.number = number
         self.callee = callee
         self.endpoints = Array(endpoints.prefix(Limits.callEndpointsMaximum))
@@ -67,7 +67,8 @@ package struct CallRequest: Hashable, Sendable {
         let issuer = caller.chain.first?.encoded ?? []
         let payload = CBOR.array([.bytes(signed), .bytes(caller.certificate.encoded), .bytes(issuer)])
         var state = HandshakeState(
-            pattern: .N, initiator: true, prologue: CallRequest.prologue, s: nil, e: ephemeral, rs: callee)
+            pattern: .N, initiator: true, prologue: CallbackRequest.prologue, s: nil, e: ephemeral, rs: callee
+        )
         return try state.writeMessage(payload: payload.encoded())
     }
 
@@ -76,7 +77,7 @@ package struct CallRequest: Hashable, Sendable {
     /// - Parameter keys: the static key pairs that the callee has announced.
     package static func opened(
         _ sealed: [UInt8], by keys: [X25519KeyPair], trusting bundle: TrustBundle, at now: WallTime
-    ) throws(CallRefusal) -> (CallRequest, VerifiedIdentity) {
+    ) throws(CallbackRefusal) -> (CallbackRequest, VerifiedIdentity) {
         guard sealed.count <= Limits.callRequestBytesMaximum else { throw .unreadable }
         let payload = keys.lazy.compactMap { (key) -> [UInt8]? in
             var state = HandshakeState(
@@ -86,7 +87,7 @@ package struct CallRequest: Hashable, Sendable {
         guard let payload, let fields = try? CBORFields(array: CBOR(canonical: payload)),
             let signed = try? SignedBytes(canonical: fields.bytes(0)),
             let leaf = fields[1]?.asBytes, let issuer = fields[2]?.asBytes,
-            let request = try? CallRequest(body: signed.body)
+            let request = try? CallbackRequest(body: signed.body)
         else { throw .unreadable }
         let verified: VerifiedIdentity
         do {
@@ -121,7 +122,7 @@ package struct CallRequest: Hashable, Sendable {
     init(body: [UInt8]) throws {
         let fields = try VersionedFields(canonical: body, of: "call request", keys: Key.number...Key.time)
             .known
-        number = try fields.bytes(Key.number, "number", as: CallNumber.init)
+        number = try fields.bytes(Key.number, "number", as: CallbackID.init)
         callee = try fields.bytes(Key.callee, "callee", as: InstanceID.init)
         time = try fields.wallTime(Key.time, "time")
         endpoints = try fields.endpoints(Key.endpoints)
@@ -130,7 +131,7 @@ package struct CallRequest: Hashable, Sendable {
 }
 
 /// Why a callee refuses to call back.
-package enum CallRefusal: Error, Equatable, Sendable, CustomStringConvertible {
+package enum CallbackRefusal: Error, Equatable, Sendable, CustomStringConvertible {
     case unreadable
     case untrusted(String)
     case otherCallee
@@ -178,14 +179,14 @@ extension Limits {
 }
 
 /// A bounded set of recent callback request numbers, so that each request is handled only once.
-package struct PassedCalls: Sendable {
-    private var newer: Set<CallNumber> = []
-    private var older: Set<CallNumber> = []
+package struct RecentCallbackIDs: Sendable {
+    private var newer: Set<CallbackID> = []
+    private var older: Set<CallbackID> = []
 
     package init() {}
 
     /// Adds a number to the set. Returns false if it was already present.
-    package mutating func insert(_ number: CallNumber) -> Bool {
+    package mutating func insert(_ number: CallbackID) -> Bool {
         guard !newer.contains(number), !older.contains(number) else { return false }
         if newer.count >= Limits.passedCallsMaximum / 2 {
             older = newer

@@ -6,7 +6,7 @@ import Primitives
 /// A replayed message has a valid tag, so each replay would cost the Diffie-Hellman operations that the tag is meant to avoid. A
 /// legitimate caller uses a new ephemeral key each time, and never repeats a message. Only messages with a valid tag are cached,
 /// so that an unauthenticated peer can't fill the cache.
-struct AnsweredFlights {
+struct HandshakeReplayCache {
     /// A keyed hash of the whole message, which is sufficient to identify it.
     private typealias Tag = FirstFlight.Tag
 

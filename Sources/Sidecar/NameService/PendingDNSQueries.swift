@@ -5,13 +5,13 @@ import Primitives
 import Workloads
 
 /// Merges identical DNS queries, so that a name whose server doesn't respond uses one entry however often resolvers retry.
-struct WaitingQuestions<Reply> {
+struct PendingDNSQueries<Reply> {
     enum Origin: Hashable {
         case datagram(Endpoint?)
         case connection(ObjectIdentifier)
     }
 
-    struct Asker {
+    struct WaitingClient {
         let origin: Origin
         let message: DNSQuestion
         let reply: Reply
@@ -26,16 +26,16 @@ struct WaitingQuestions<Reply> {
     }
 
     private var ids: [NameQuestion: QueryID] = [:]
-    private var entries: [QueryID: (question: NameQuestion, askers: [Asker])] = [:]
+    private var entries: [QueryID: (question: NameQuestion, askers: [WaitingClient])] = [:]
     private var lastNumber: UInt64 = 0
     private(set) var askerCount: Int = 0
     /// The number of waiting clients that were refused or evicted because of a limit.
     private(set) var droppedCount: UInt64 = 0
 
-    mutating func add(_ question: NameQuestion, of asker: Asker) -> Admission {
-        if askerCount >= Limits.nameAskersMaximum { forgetOldestAskers() }
+    mutating func add(_ question: NameQuestion, of asker: WaitingClient) -> Admission {
+        if askerCount >= Limits.nameAskersMaximum { evictOldestClients() }
         if let id = ids[question] {
-            if !isRepeated(asker, among: entries[id]?.askers ?? []) {
+            if !isRetransmission(asker, among: entries[id]?.askers ?? []) {
                 entries[id]?.askers.append(asker)
                 askerCount += 1
             }
@@ -54,7 +54,7 @@ struct WaitingQuestions<Reply> {
     }
 
     /// Removes a pending query, and returns the clients that are waiting for its answer.
-    mutating func take(_ id: QueryID) -> [Asker] {
+    mutating func complete(_ id: QueryID) -> [WaitingClient] {
         guard let (question, askers) = entries.removeValue(forKey: id) else { return [] }
         ids[question] = nil
         askerCount -= askers.count
@@ -65,9 +65,9 @@ struct WaitingQuestions<Reply> {
 
     /// Removes the waiting clients of a closed connection. Their queries stay pending until answered, so that others can still
     /// join them.
-    mutating func removeAskers(from origin: Origin) {
+    mutating func removeClients(from origin: Origin) {
         for (id, entry) in entries where entry.askers.contains(where: { $0.origin == origin }) {
-            let rest: [Asker] = entry.askers.filter { $0.origin != origin }
+            let rest: [WaitingClient] = entry.askers.filter { $0.origin != origin }
             askerCount -= entry.askers.count - rest.count
             entries[id]?.askers = rest
         }
@@ -75,14 +75,14 @@ struct WaitingQuestions<Reply> {
 
     /// Returns whether `asker` is a UDP retransmission. Only the latest clients are checked, which bounds the cost; a duplicate
     /// response is harmless.
-    private func isRepeated(_ asker: Asker, among askers: [Asker]) -> Bool {
+    private func isRetransmission(_ asker: WaitingClient, among askers: [WaitingClient]) -> Bool {
         guard case .datagram = asker.origin else { return false }
         return askers.suffix(64).contains { $0.origin == asker.origin && $0.message.id == asker.message.id }
     }
 
     /// Evicts the older half of the clients of the most popular query. UDP clients give up silently, and these are the likeliest
     /// to have done so.
-    private mutating func forgetOldestAskers() {
+    private mutating func evictOldestClients() {
         guard let id = entries.max(by: { $0.value.askers.count < $1.value.askers.count })?.key else { return }
         let count: Int = (entries[id]?.askers.count ?? 0) / 2
         entries[id]?.askers.removeFirst(count)

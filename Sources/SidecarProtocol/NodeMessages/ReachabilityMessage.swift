@@ -4,9 +4,9 @@
 import Identity
 import Primitives
 
-package enum ReachMessage: Hashable, Sendable {
+package enum ReachabilityMessage: Hashable, Sendable {
     /// A callback request that is being forwarded to its callee.
-    case request(CallRoute)
+    case request(RoutedCallbackRequest)
     /// To the callee: a callback request, with the issuer key ID and the endpoints of the caller's host.
     case requested(sealed: [UInt8], issuerKeyID: [UInt8], endpoints: [Endpoint])
     /// Between nodes: asks the receiver to accept connections for these callees and report each one. The list replaces all
@@ -15,27 +15,27 @@ package enum ReachMessage: Hashable, Sendable {
     /// The reply to `relayMe`: whether the node is willing to relay.
     case relays(Bool)
     /// Between nodes: a connection to this instance is waiting at the sender, which acts as its relay.
-    case waits(CallNumber, for: InstanceID)
+    case waits(CallbackID, for: InstanceID)
     /// To the callee: an inbound connection is waiting at a relay with these endpoints.
-    case fetch(CallNumber, at: [Endpoint])
+    case fetch(CallbackID, at: [Endpoint])
     /// To a caller: the complete list of reachable hosts that relay connections, and whether this host accepts inbound
     /// connections even if it also announces relays.
     case detours([Endpoint], isOpen: Bool)
 }
 
 /// A callback request as the forwarding nodes see it: the routing fields and the encrypted request.
-package struct CallRoute: Hashable, Sendable {
-    package var number: CallNumber
+package struct RoutedCallbackRequest: Hashable, Sendable {
+    package var number: CallbackID
     package var callee: InstanceID
     /// The key ID of the caller's issuer, by which the callee's node identifies the caller's host.
     package var issuerKeyID: [UInt8]
-    /// The encrypted request, as produced by `CallRequest.sealed`.
+    /// The encrypted request, as produced by `CallbackRequest.sealed`.
     package var sealed: [UInt8]
     /// The number of further nodes that may forward the request.
     package var hops: UInt64
 
     package init(
-        number: CallNumber, callee: InstanceID, issuerKeyID: [UInt8], sealed: [UInt8],
+        number: CallbackID, callee: InstanceID, issuerKeyID: [UInt8], sealed: [UInt8],
         hops: UInt64 = Limits.callHopsMaximum
     ) {
         self.number = number
@@ -59,7 +59,7 @@ package struct RelayedCallee: Hashable, Sendable {
     }
 }
 
-extension CallRoute {
+extension RoutedCallbackRequest {
     var items: [CBOR] {
         [
             .bytes(number.bytes), .bytes(callee.bytes), .bytes(issuerKeyID), .bytes(sealed), .unsigned(hops),
@@ -68,7 +68,7 @@ extension CallRoute {
 
     init(_ fields: CBORFields) throws(CBORError) {
         self.init(
-            number: try fields.bytes(0, "number", as: CallNumber.init),
+            number: try fields.bytes(0, "number", as: CallbackID.init),
             callee: try fields.bytes(1, "instance", as: InstanceID.init),
             issuerKeyID: try fields.bytes(2, "issuer", count: 16),
             sealed: try fields.bytes(3, "sealed request", maximum: Limits.callRequestBytesMaximum),
@@ -76,7 +76,7 @@ extension CallRoute {
     }
 }
 
-extension ReachMessage {
+extension ReachabilityMessage {
     static let kinds: ClosedRange<UInt64> = 38...44
 
     var items: [CBOR] {
@@ -103,7 +103,7 @@ extension ReachMessage {
 
     init(_ kind: UInt64, _ fields: CBORFields) throws(CBORError) {
         switch kind {
-        case 38: self = .request(try CallRoute(fields))
+        case 38: self = .request(try RoutedCallbackRequest(fields))
         case 39:
             self = .requested(
                 sealed: try fields.bytes(0, "sealed request", maximum: Limits.callRequestBytesMaximum),
@@ -115,10 +115,10 @@ extension ReachMessage {
         case 41: self = .relays(try fields.bool(0, "willingness"))
         case 42:
             self = .waits(
-                try fields.bytes(0, "number", as: CallNumber.init),
+                try fields.bytes(0, "number", as: CallbackID.init),
                 for: try fields.bytes(1, "instance", as: InstanceID.init))
         case 43:
-            self = .fetch(try fields.bytes(0, "number", as: CallNumber.init), at: try fields.endpoints(1))
+            self = .fetch(try fields.bytes(0, "number", as: CallbackID.init), at: try fields.endpoints(1))
         default:
             self = .detours(
                 try fields.endpoints(0, atMost: Limits.detoursMaximum),

@@ -3,7 +3,7 @@
 import Identity
 import Primitives
 
-package struct Takeover: Sendable {
+package struct TakeoverCheck: Sendable {
     private let hosts: [KnownHost]
     private let revoked: Set<[UInt8]>
     private let now: WallTime
@@ -24,7 +24,9 @@ package struct Takeover: Sendable {
     }
 
     /// Returns the managers that haven't been unreachable for long enough, each with the remaining time.
-    package func waits(for roster: ManagerRoster) -> [(host: KnownHost, left: MonotonicTime.Duration)] {
+    package func remainingWaits(for roster: ManagerRoster) -> [(
+        host: KnownHost, left: MonotonicTime.Duration
+    )] {
         roster.managers.compactMap { manager in
             guard !revoked.contains(manager.hostKeyID),
                 let host = hosts.first(where: { $0.name == manager.host })
@@ -41,7 +43,7 @@ package struct Takeover: Sendable {
             return false
         }
         return standby.hostKeyID == statement.hostKeyID && !revoked.contains(standby.hostKeyID)
-            && waits(for: roster).isEmpty
+            && remainingWaits(for: roster).isEmpty
     }
 }
 
@@ -51,7 +53,7 @@ extension Limits {
     package static let takeoverSilence = MonotonicTime.Duration.seconds(600)
 }
 
-extension Takeover {
+extension TakeoverCheck {
     /// The environment variable with which tests shorten the wait before a takeover.
     package static let variable = "MESH_TAKEOVER_SECONDS"
 }

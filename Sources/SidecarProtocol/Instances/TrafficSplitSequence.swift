@@ -8,7 +8,7 @@
 //   their first points matter just as much, so a callee numbers its callers, and their first points are √2 apart.
 //   The two steps have no common multiple, so any subset of the callers and of their flows is spread evenly too.
 
-package struct FlowSpread: Hashable, Sendable {
+package struct TrafficSplitSequence: Hashable, Sendable {
     /// The next flow's position on the circle, whose full circumference is 2⁶⁴.
     private var point: UInt64
 
@@ -17,14 +17,14 @@ package struct FlowSpread: Hashable, Sendable {
     private static let callerStep: UInt64 = 0x6A09_E667_F3BC_C908
 
     /// Creates a sequence whose starting point is derived from the number that the callee assigned to this caller.
-    package init(caller: UInt64) { point = caller &* FlowSpread.callerStep }
+    package init(caller: UInt64) { point = caller &* TrafficSplitSequence.callerStep }
 
     /// Creates a sequence that starts at `point`, for callees that don't number their callers.
     package init(at point: UInt64) { self.point = point }
 
     /// Returns the next flow's point on the circle, and advances the sequence.
     package mutating func next() -> UInt64 {
-        defer { point &+= FlowSpread.flowStep }
+        defer { point &+= TrafficSplitSequence.flowStep }
         return point
     }
 

@@ -19,7 +19,7 @@ enum RequestEvent: Equatable {
 }
 
 /// The caller's identity and request rules for an inbound HTTP connection to the program.
-struct Inspection {
+struct InspectionContext {
     let origin: HTTPOrigin
     var grant: RequestGrant
     unowned let worker: HTTPWorker

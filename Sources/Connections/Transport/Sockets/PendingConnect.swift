@@ -5,7 +5,7 @@ import Primitives
 import SystemIO
 
 /// A non-blocking TCP connection attempt, watched by the event loop's own epoll instance.
-package final class DialledSocket: SocketHandler {
+package final class PendingConnect: SocketHandler {
     package typealias Outcome = Result<Int32, SystemError>
 
     private var descriptor: Int32
@@ -23,12 +23,12 @@ package final class DialledSocket: SocketHandler {
     ) {
         let descriptor = Socket.make(endpoint.socketFamily, isBlocking: false) ?? -1
         var failure = descriptor < 0 ? SystemError("socket") : nil
-        let dialled = DialledSocket(descriptor, events, finished)
+        let dialled = PendingConnect(descriptor, events, finished)
         if failure == nil {
             let code = Socket.connect(descriptor, to: endpoint)
             if code != 0, code != EINPROGRESS { failure = SystemError("connect", code: code) }
         }
-        if failure == nil, !events.watchAll(SocketEvents.output, of: descriptor, for: dialled) {
+        if failure == nil, !events.watchLevelTriggered(SocketEvents.output, of: descriptor, for: dialled) {
             failure = SystemError("epoll_ctl")
         }
         if let failure {
@@ -45,7 +45,7 @@ package final class DialledSocket: SocketHandler {
         self.finished = finished
     }
 
-    package func ready(_ events: UInt32) {
+    package func handleEvents(_ events: UInt32) {
         let code = Socket.pendingError(of: descriptor)
         // Ignore the event if the socket is still connecting, because it was meant for an earlier socket with the same descriptor
         // number.

@@ -4,7 +4,7 @@
 import Identity
 import Primitives
 
-package struct BackupLabel: Hashable, Sendable {
+package struct HostBackupHeader: Hashable, Sendable {
     package var made: WallTime
     package var identity: TrustGrant
     /// The endpoints on which the host's node was listening.

@@ -4,7 +4,7 @@ import CLinuxShims
 import NIOCore
 
 /// Returns unused memory to the system shortly after the last burst of work. Must be used on a single event loop.
-package final class IdleMemory {
+package final class IdleMemoryReleaser {
     private static let pause = TimeAmount.seconds(1)
 
     private let eventLoop: any EventLoop
@@ -13,21 +13,21 @@ package final class IdleMemory {
 
     package init(eventLoop: any EventLoop) { self.eventLoop = eventLoop }
 
-    package func worked() {
+    package func recordActivity() {
         lastWork = .now()
         guard !isScheduled else { return }
         isScheduled = true
-        look(in: IdleMemory.pause)
+        scheduleRelease(in: IdleMemoryReleaser.pause)
     }
 
-    private func look(in pause: TimeAmount) {
+    private func scheduleRelease(in pause: TimeAmount) {
         let bound = NIOLoopBound(self, eventLoop: eventLoop)
-        eventLoop.scheduleTask(in: pause) { bound.value.giveBack() }
+        eventLoop.scheduleTask(in: pause) { bound.value.releaseIfIdle() }
     }
 
-    private func giveBack() {
-        let rest = lastWork + IdleMemory.pause - .now()
-        guard rest <= .zero else { return look(in: rest) }
+    private func releaseIfIdle() {
+        let rest = lastWork + IdleMemoryReleaser.pause - .now()
+        guard rest <= .zero else { return scheduleRelease(in: rest) }
         isScheduled = false
         mesh_loop_release_memory()
     }

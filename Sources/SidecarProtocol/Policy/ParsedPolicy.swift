@@ -3,7 +3,7 @@ import Primitives
 /// A parsed and indexed policy. Creating one is slow for many rules, but needs only the policy's bytes.
 ///
 /// 100,000 rules took 1.3 s to parse and 0.5 s to index, which would stall an event loop.
-package struct ReadPolicy: Sendable {
+package struct ParsedPolicy: Sendable {
     @Boxed package private(set) var signed: SignedPolicy
     @Boxed package private(set) var compiled: CompiledPolicy
 

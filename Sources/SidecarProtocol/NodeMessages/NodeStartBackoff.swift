@@ -5,7 +5,7 @@ import Primitives
 ///
 /// Only one of a host's sidecars needs to do so. Each waits for a random time, by which most find that another sidecar has
 /// already had the node started.
-package struct NodeAbsence: Hashable, Sendable {
+package struct NodeStartBackoff: Hashable, Sendable {
     private var requestCount: UInt64 = 0
 
     package init() {}
@@ -15,7 +15,7 @@ package struct NodeAbsence: Hashable, Sendable {
     /// - Parameters:
     ///   - isLaunching: whether a program is waiting to start, in which case it isn't delayed for the sake of other sidecars.
     ///   - chance: a random number.
-    package mutating func pause(isLaunching: Bool, chance: UInt64) -> MonotonicTime.Duration {
+    package mutating func nextDelay(isLaunching: Bool, chance: UInt64) -> MonotonicTime.Duration {
         let doublings = min(requestCount, 10)
         requestCount += 1
         guard !isLaunching else {

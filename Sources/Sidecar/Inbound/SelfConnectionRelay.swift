@@ -12,7 +12,7 @@ import SystemIO
 import Transport
 import Workloads
 
-final class OwnPorts {
+final class SelfConnectionRelay {
     private final class Listener: SocketHandler {
         let socket: Int32
         /// The number of connections that were released from the kernel's queue but haven't been accepted yet.
@@ -22,7 +22,7 @@ final class OwnPorts {
         var accept: () -> Void = {}
 
         init(_ socket: Int32) { self.socket = socket }
-        func ready(_ events: UInt32) { accept() }
+        func handleEvents(_ events: UInt32) { accept() }
     }
 
     private let sockets: NamespaceThread
@@ -40,7 +40,7 @@ final class OwnPorts {
     func listens(at endpoint: Endpoint) -> Bool { listeners[endpoint] != nil }
 
     /// Opens a listener at `endpoint` for one more connection, which will be relayed to the program's `port`.
-    func expect(at endpoint: Endpoint, leadingTo port: UInt16, isHTTP: Bool) throws(SystemError) {
+    func expectConnection(at endpoint: Endpoint, leadingTo port: UInt16, isHTTP: Bool) throws(SystemError) {
         let listener: Listener
         if let open = listeners[endpoint] { listener = open } else { listener = try open(endpoint, port) }
         listener.expected += 1
@@ -48,7 +48,7 @@ final class OwnPorts {
         // request inspection.
         listener.isForProgramOnly = listener.isForProgramOnly || isHTTP && port != endpoint.port
         listener.timeout?.cancel()
-        listener.timeout = events.eventLoop.assumeIsolated().scheduleTask(in: OwnPorts.timeout) {
+        listener.timeout = events.eventLoop.assumeIsolated().scheduleTask(in: SelfConnectionRelay.timeout) {
             [unowned self] in
             listeners[endpoint]?.expected = 0
             accept(at: endpoint, port)
@@ -56,13 +56,13 @@ final class OwnPorts {
     }
 
     private func open(_ endpoint: Endpoint, _ port: UInt16) throws(SystemError) -> Listener {
-        let listener = Listener(try sockets.take(SocketKind(location: .workload, use: .marked)))
+        let listener = Listener(try sockets.takeSocket(SocketKind(location: .workload, use: .marked)))
         guard Socket.bind(listener.socket, to: endpoint) == 0,
             Socket.listen(listener.socket, backlog: 1_024) == 0,
-            events.watchAll(SocketEvents.input, of: listener.socket, for: listener)
+            events.watchLevelTriggered(SocketEvents.input, of: listener.socket, for: listener)
         else {
             let failure = SystemError("listen(\(endpoint))")
-            events.forget(listener.socket)
+            events.removeHandler(listener.socket)
             close(listener.socket)
             throw failure
         }
@@ -81,7 +81,7 @@ final class OwnPorts {
                 close(connection)
                 continue
             }
-            lead(connection, from: source ?? endpoint, to: port, own: endpoint)
+            relayToProgram(connection, from: source ?? endpoint, to: port, own: endpoint)
         }
         guard listener.expected <= 0 || errno != EAGAIN else { return }
         listeners[endpoint] = nil
@@ -92,7 +92,7 @@ final class OwnPorts {
 
     /// Relays an accepted connection to the program's `port`. It may also be a peer's delivery. As for any delivery to 127.0.0.1,
     /// the source is mapped into the local half of the virtual IP range.
-    private func lead(_ connection: Int32, from source: Endpoint, to port: UInt16, own: Endpoint) {
+    private func relayToProgram(_ connection: Int32, from source: Endpoint, to port: UInt16, own: Endpoint) {
         var source = source
         if let number = source.address.v4,
             MeshRange(containing: own.address.v4 ?? 0).isDialableAddress(IPv4Address(number: number))
@@ -101,20 +101,20 @@ final class OwnPorts {
         }
         let addresses = (port == own.port ? [] : [own.address]) + [IPAddress(v4: 0x7F00_0001)]
         let routes =
-            addresses.map { WorkloadRoute.local($0, from: source, to: port) }
-            + [.local(.loopbackV6, from: Endpoint(.loopbackV6, 0), to: port)]
+            addresses.map { WorkloadRoute.viaWorkloadNamespace($0, from: source, to: port) }
+            + [.viaWorkloadNamespace(.loopbackV6, from: Endpoint(.loopbackV6, 0), to: port)]
         WorkloadConnector(routes: WorkloadRoutes(routes), loop: events.eventLoop, sockets: sockets) {
             [events] outcome in
             guard case .connected(let server) = outcome else { return Socket.abort(connection) }
-            OwnConnection(server: server, events: events).start(client: connection)
+            SelfConnection(server: server, events: events).start(client: connection)
         }.start()
     }
 }
 
 /// A relayed connection from the program to itself. The object retains itself until both sockets are closed.
-private final class OwnConnection: SocketRelayDelegate {
+private final class SelfConnection: SocketRelayDelegate {
     private let relay: SocketRelay
-    private var retained: OwnConnection?
+    private var retained: SelfConnection?
 
     init(server: Int32, events: SocketEvents) {
         relay = SocketRelay(callee: server, events: events)

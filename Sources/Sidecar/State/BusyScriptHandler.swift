@@ -9,7 +9,7 @@ import ReplicatedState
 import SystemIO
 import Transport
 
-final class ScriptWait {
+final class BusyScriptHandler {
     private static let noticeDelay = MonotonicTime.Duration.milliseconds(20)
     private static let noticeInterval = MonotonicTime.Duration.milliseconds(250)
     private static let lookInterval = MonotonicTime.Duration.milliseconds(20)
@@ -32,27 +32,27 @@ final class ScriptWait {
     }
 
     /// Notifies followers and refuses waiting clients as needed. Called repeatedly while a script runs.
-    func scriptRuns(beside clients: WaitingClients, at now: MonotonicTime) {
+    func pollDuringScript(beside clients: WaitingClients, at now: MonotonicTime) {
         let duration: MonotonicTime.Duration = now - (since ?? now)
         since = since ?? now
-        guard duration >= ScriptWait.noticeDelay, now >= nextLook else { return }
-        nextLook = now + ScriptWait.lookInterval
-        if noticedAt.map({ now - $0 >= ScriptWait.noticeInterval }) ?? true {
+        guard duration >= BusyScriptHandler.noticeDelay, now >= nextLook else { return }
+        nextLook = now + BusyScriptHandler.lookInterval
+        if noticedAt.map({ now - $0 >= BusyScriptHandler.noticeInterval }) ?? true {
             noticedAt = now
-            tellFollowers(duration)
+            notifyFollowers(duration)
         }
         guard duration >= Limits.scriptBusyDuration else { return }
         readSidecar()
-        var sockets: [Poll.Source] = loop.quietSockets(clients.isQuiet).map(Poll.Source.input)
+        var sockets: [Poll.Source] = loop.idleSockets(clients.isQuiet).map(Poll.Source.input)
         Poll.wait(for: &sockets, milliseconds: 0)
-        for socket in sockets where socket.isReady { refuse(socket.descriptor) }
+        for socket in sockets where socket.isReady { replyBusy(socket.descriptor) }
     }
 
     func turnEnded() {
         since = nil
         guard noticedAt != nil else { return }
         noticedAt = nil
-        tellFollowers(nil)
+        notifyFollowers(nil)
     }
 
     func takePostponed() -> StateRequest? {
@@ -61,7 +61,7 @@ final class ScriptWait {
         return postponed.popFirst()
     }
 
-    private func tellFollowers(_ duration: MonotonicTime.Duration?) {
+    private func notifyFollowers(_ duration: MonotonicTime.Duration?) {
         for (replica, message) in pulse?.notices(ofScripts: duration) ?? [] {
             reporter.send(.send(message, to: replica))
         }
@@ -69,8 +69,8 @@ final class ScriptWait {
 
     /// Reads the sidecar's requests, because with `slirp` new client connections arrive that way. Other requests are postponed.
     private func readSidecar() {
-        _ = reporter.channel.fill()
-        while let frame = try? reporter.channel.next() {
+        _ = reporter.channel.readAvailable()
+        while let frame = try? reporter.channel.nextFrame() {
             switch try? StateRequest(frame) {
             case .adopt(let address)?:
                 if let socket = reporter.channel.takeDescriptor() { loop.adoptLater(socket, from: address) }
@@ -82,13 +82,13 @@ final class ScriptWait {
         }
     }
 
-    private func refuse(_ socket: Int32) {
+    private func replyBusy(_ socket: Int32) {
         guard Poll.events(of: .output(socket)) == POLLOUT else { return }
         var input = [UInt8](repeating: 0, count: StateLoop.readBytes)
         let count: Int = recv(socket, &input, input.count, Int32(MSG_PEEK))
         let (requests, bytes) = input.prefix(max(0, count)).withUnsafeBytes(WaitingClients.refusable)
         guard requests > 0 else { return }
-        let replies = [UInt8](repeatElement(ScriptWait.reply, count: requests).joined())
+        let replies = [UInt8](repeatElement(BusyScriptHandler.reply, count: requests).joined())
         guard recv(socket, &input, bytes, 0) == bytes,
             send(socket, replies, replies.count, Int32(MSG_NOSIGNAL)) == replies.count
         else {

@@ -6,7 +6,7 @@
 import Identity
 import Primitives
 
-package enum HostOrder: Hashable, Sendable {
+package enum HostAdminRequest: Hashable, Sendable {
     /// Creates an invitation for new hosts.
     ///
     /// - Parameters:
@@ -61,7 +61,7 @@ package enum HostOrder: Hashable, Sendable {
                 [
                     .unsigned(Kind.invite), .bytes(proof), .texts(names.map(\.description)),
                     .unsigned(duration.milliseconds),
-                ] + HostOrder.options(hosts, manages)
+                ] + HostAdminRequest.encodedInviteOptions(hosts, manages)
             case .admit(let proof, let request):
                 [.unsigned(Kind.admit), .bytes(proof), .bytes(request.encoded())]
             case .renewal: [.unsigned(Kind.renewal)]
@@ -96,7 +96,7 @@ package enum HostOrder: Hashable, Sendable {
         return CBOR.array(items).encoded()
     }
 
-    private static func options(_ hosts: Int, _ manages: Bool) -> [CBOR] {
+    private static func encodedInviteOptions(_ hosts: Int, _ manages: Bool) -> [CBOR] {
         if manages { return [.unsigned(UInt64(hosts)), .bool(true)] }
         return hosts == 1 ? [] : [.unsigned(UInt64(hosts))]
     }
@@ -124,7 +124,7 @@ package enum HostOrder: Hashable, Sendable {
 
     /// Decodes a request. Returns nil if the message is of another kind, such as a certificate request.
     package init?(canonical bytes: [UInt8]) {
-        guard let order = try? HostOrder(reading: bytes) else { return nil }
+        guard let order = try? HostAdminRequest(reading: bytes) else { return nil }
         self = order
     }
 
@@ -170,11 +170,13 @@ package enum HostOrder: Hashable, Sendable {
         case Kind.endInvitations: self = .endInvitations
         case Kind.promote:
             self = .promote(host: try fields.text(0, "host", maximum: Limits.nameBytesMaximum))
-        default: self = try HostOrder.aboutManagers(kind, fields)
+        default: self = try HostAdminRequest.decodeManagerRequest(kind, fields)
         }
     }
 
-    private static func aboutManagers(_ kind: UInt64, _ fields: CBORFields) throws(CBORError) -> HostOrder {
+    private static func decodeManagerRequest(_ kind: UInt64, _ fields: CBORFields) throws(CBORError)
+        -> HostAdminRequest
+    {
         let count = Limits.managerStatementsMaximum
         switch kind {
         case Kind.offer: return .offer
@@ -195,7 +197,7 @@ package enum HostOrder: Hashable, Sendable {
     }
 }
 
-package enum HostReply: Hashable, Sendable {
+package enum HostAdminReply: Hashable, Sendable {
     case done
     /// The host was admitted. `isLast` is true if no further host may use the same join token.
     case admitted(JoinAnswer, isLast: Bool = false)
