@@ -47,7 +47,7 @@ enum Daemon {
         var issuer = IssuerProcess(listener: sockets.issuer, logPipe: issuerLog.writer)
         try issuer.start(watch)
 
-        if !isForeground { try leaveTerminal(log: paths.nodeLog) }
+        if !isForeground { try detachFromTerminal(log: paths.nodeLog) }
         let logger = Logger.lines(
             "mesh-node", level: .info, rotating: isForeground ? nil : paths.nodeLog)
         logger.info("node \(getpid()) is serving \(paths.nodeDirectory)")
@@ -59,12 +59,12 @@ enum Daemon {
         let server = TopicServer.start(
             directory, sockets, watch: watch, logger: logger, issuerLog: issuerLog.reader, on: eventLoop)
         let configuration = NodeConfigurationFile.load(paths)
-        eventLoop.execute { server.value.meet(configuration) }
-        attend(watch, server, issuer: issuer, paths, on: eventLoop, logger)
+        eventLoop.execute { server.value.applyConfiguration(configuration) }
+        runSignalLoop(watch, server, issuer: issuer, paths, on: eventLoop, logger)
     }
 
     /// Waits for signals and process exits, restarts the issuer when needed, and forwards the other events to the event loop.
-    private static func attend(
+    private static func runSignalLoop(
         _ watch: ProcessWatch, _ server: NIOLoopBound<TopicServer>, issuer started: IssuerProcess,
         _ paths: MeshPaths, on eventLoop: any EventLoop, _ logger: Logger
     ) -> Never {
@@ -82,27 +82,29 @@ enum Daemon {
                 exit(NodeProgram.failure)
             }
         }
-        var restarts = IssuerRestarts()
+        var restarts = IssuerRestartThrottle()
         watch.run { event in
             switch event {
             case .signal(SIGHUP): reload()
-            case .signal(SIGIO): eventLoop.execute { server.value.checkDirectory() }
+            case .signal(SIGIO): eventLoop.execute { server.value.exitIfFilesRemoved() }
             case .signal: eventLoop.execute { server.value.stop("signal") }
             case .ended(let token) where token == issuer.token:
                 let status: Int32 = issuer.reap()
-                if IssuerProcess.wasIdle(waitStatus: status), issuer.awaitClient(watch) { return }
+                if IssuerProcess.exitedBecauseIdle(waitStatus: status), issuer.watchForClient(watch) {
+                    return
+                }
                 logger.error("issuer exited with status \(status); restarting it")
-                restarts.pause(at: .current())
+                restarts.waitIfNeeded(at: .current())
                 startIssuer()
             case .ended(let token) where token == issuer.clientToken: startIssuer()
-            case .ended(let token): eventLoop.execute { server.value.processEnded(token) }
+            case .ended(let token): eventLoop.execute { server.value.handleProcessExit(token) }
             }
         }
     }
 
     /// Detaches from the terminal and working directory, because the node outlives the process that started it. Standard error is
     /// redirected to the log, which therefore also captures the Swift runtime's crash reports.
-    private static func leaveTerminal(log path: String) throws(FileError) {
+    private static func detachFromTerminal(log path: String) throws(FileError) {
         let null = open("/dev/null", O_RDWR | O_CLOEXEC)
         guard null >= 0 else { throw FileError("/dev/null", call: "open") }
         defer { close(null) }
@@ -123,10 +125,10 @@ struct NodeSockets: Sendable {
 }
 
 /// Throttles restarts of the issuer. A restart is immediate, unless the previous one was less than a second ago.
-private struct IssuerRestarts {
+private struct IssuerRestartThrottle {
     private var last: MonotonicTime?
 
-    mutating func pause(at now: Now) {
+    mutating func waitIfNeeded(at now: Now) {
         if let last, now.monotonic - last < .seconds(1) { sleep(1) }
         last = now.monotonic
     }

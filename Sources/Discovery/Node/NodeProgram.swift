@@ -6,10 +6,10 @@ package enum NodeProgram {
     /// The exit code for a failure of mesh itself.
     static let failure: Int32 = 125
 
-    package static func run(_ arguments: [String]) -> Never { exit(status(arguments)) }
+    package static func run(_ arguments: [String]) -> Never { exit(runAndReturnExitCode(arguments)) }
 
     /// Runs the mode that the arguments select, and returns the exit code if that mode returns.
-    private static func status(_ arguments: [String]) -> Int32 {
+    private static func runAndReturnExitCode(_ arguments: [String]) -> Int32 {
         switch Array(arguments.dropFirst()) {
         case []: return Daemon.run(isForeground: false)
         case ["--foreground"]: return Daemon.run(isForeground: true)
@@ -25,10 +25,10 @@ package enum NodeProgram {
     }
 
     /// Prints an error to standard error, where the process that started the node can see it until the node detaches.
-    static func printError(_ text: String) { say("mesh-node: \(text)") }
+    static func printError(_ text: String) { writeLogLine("mesh-node: \(text)") }
 
     /// Writes a line to standard error. For the issuer, this goes to the node's log.
-    static func say(_ text: String) {
+    static func writeLogLine(_ text: String) {
         let line = Array("\(text)\n".utf8)
         _ = write(STDERR_FILENO, line, line.count)
     }

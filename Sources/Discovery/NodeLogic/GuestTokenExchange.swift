@@ -46,7 +46,7 @@ package struct GuestTokenExchange {
         }
     }
 
-    package mutating func left(_ neighbour: Neighbour) { partial[neighbour] = nil }
+    package mutating func removeNeighbour(_ neighbour: Neighbour) { partial[neighbour] = nil }
 
     private static func parts(of token: SharedGuestToken) -> [GuestTokenMessage] {
         let (bytes, size): ([UInt8], Int) = (token.encoded, GuestTokenMessage.partBytes)

@@ -24,7 +24,7 @@ struct NeighbourSelection: Sendable {
     /// Returns the hosts to dial and stay connected to, or nil if this host should connect to all hosts.
     ///
     /// - Parameter linked: the connected hosts, and for each whether this host chose to dial it.
-    mutating func choose(
+    mutating func chooseNeighbours(
         among hosts: [KnownHost], linked: [String: Bool], own: String, at now: MonotonicTime
     ) -> Set<String>? {
         for host in hosts where host.isHere || linked[host.name] != nil { present[host.name] = now }
@@ -38,37 +38,37 @@ struct NeighbourSelection: Sendable {
         var views =
             self.views
             ?? PeerViews(
-                chance: chance ^ NeighbourSelection.number(of: own), capacity: Limits.registeredHostsMaximum)
-        for name in present.keys.sorted() { views.heard(of: NeighbourSelection.number(of: name)) }
-        let there = Set(linked.keys.map { NeighbourSelection.number(of: $0) })
-        for peer in views.linked where !there.contains(peer) { views.left(peer, isLost: true) }
+                chance: chance ^ NeighbourSelection.peerID(of: own), capacity: Limits.registeredHostsMaximum)
+        for name in present.keys.sorted() { views.addCandidate(of: NeighbourSelection.peerID(of: name)) }
+        let there = Set(linked.keys.map { NeighbourSelection.peerID(of: $0) })
+        for peer in views.linked where !there.contains(peer) { views.linkClosed(peer, isLost: true) }
         for (name, isOwn) in linked.sorted(by: { $0.key < $1.key }) {
-            views.came(NeighbourSelection.number(of: name))
-            if isFirst, isOwn { views.keep(NeighbourSelection.number(of: name)) }
+            views.linkEstablished(NeighbourSelection.peerID(of: name))
+            if isFirst, isOwn { views.markDesired(NeighbourSelection.peerID(of: name)) }
         }
-        _ = views.review(at: now)
+        _ = views.rebalanceLinks(at: now)
         self.views = views
         let desired = Set(views.desired)
-        return Set(hosts.map(\.name).filter { desired.contains(NeighbourSelection.number(of: $0)) })
+        return Set(hosts.map(\.name).filter { desired.contains(NeighbourSelection.peerID(of: $0)) })
     }
 
     /// Records that none of the host's endpoints answers, so that other hosts are preferred for a while.
-    mutating func failed(_ host: String, at now: MonotonicTime) {
-        views?.refuse(NeighbourSelection.number(of: host), for: Limits.hostFailureDuration, at: now)
+    mutating func recordDialFailure(_ host: String, at now: MonotonicTime) {
+        views?.exclude(NeighbourSelection.peerID(of: host), for: Limits.hostFailureDuration, at: now)
     }
 
     mutating func avoid(_ host: String, for duration: MonotonicTime.Duration, at now: MonotonicTime) {
         avoided = avoided.filter { now < $0.value }
         guard avoided.count < Limits.registeredHostsMaximum else { return }
         avoided[host] = now + duration
-        views?.refuse(NeighbourSelection.number(of: host), at: now)
+        views?.exclude(NeighbourSelection.peerID(of: host), at: now)
     }
 
     func avoids(_ host: String, at now: MonotonicTime) -> Bool { avoided[host].map { now < $0 } ?? false }
 
     /// Returns the FNV-1a hash of a host's name. A weak hash suffices, because host names are certified and so can't be chosen
     /// for their hash.
-    private static func number(of name: String) -> PeerViews.Peer {
+    private static func peerID(of name: String) -> PeerViews.Peer {
         name.utf8.reduce(0xCBF2_9CE4_8422_2325) { ($0 ^ UInt64($1)) &* 0x100_0000_01B3 }
     }
 }

@@ -48,7 +48,7 @@ package struct Neighbourhood: Sendable {
         case review
     }
 
-    private struct Candidate {
+    private struct DialCandidate {
         var sources: Set<Source> = []
         /// Whether the address is being dialled or is connected.
         var isBusy = false
@@ -61,7 +61,7 @@ package struct Neighbourhood: Sendable {
         var problem: String?
     }
 
-    private struct Meeting {
+    private struct ConnectionInfo {
         let host: String?
         /// The dialled address; nil for an incoming connection.
         let address: String?
@@ -69,8 +69,8 @@ package struct Neighbourhood: Sendable {
         let own: IPAddress?
     }
 
-    private var candidates: [String: Candidate] = [:]
-    private var links: [Link: Meeting] = [:]
+    private var candidates: [String: DialCandidate] = [:]
+    private var links: [Link: ConnectionInfo] = [:]
     private var timers = TimerQueue<Timer, MonotonicTime>()
     private var hosts: [KnownHost] = []
     private var ownName = ""
@@ -84,20 +84,20 @@ package struct Neighbourhood: Sendable {
     private var lanDiscoveryPause = Limits.lanDiscoveryPause
     private var few: NeighbourSelection
     /// The state for dialling a host, if this node runs in a guest container; otherwise nil.
-    private var guest: GuestDialling?
+    private var guest: GuestHostSelector?
 
     /// - Parameter chance: a random seed, so that the hosts of a large domain choose different neighbours.
     package init(chance: UInt64 = 0) { few = NeighbourSelection(chance: chance) }
 
     package init(guest name: String) {
         self.init()
-        guest = GuestDialling(name: name)
+        guest = GuestHostSelector(name: name)
     }
 
     /// The time at which `passTime` should next be called.
     package var nextDeadline: MonotonicTime? { mutating get { timers.next } }
 
-    package func isWanted(_ address: String) -> Bool { candidates[address]?.sources.isEmpty == false }
+    package func isDialTarget(_ address: String) -> Bool { candidates[address]?.sources.isEmpty == false }
 
     /// Closes all connections to the host behind `link`, and temporarily excludes that host from being a neighbour.
     package mutating func avoid(
@@ -121,58 +121,60 @@ package struct Neighbourhood: Sendable {
         let parting: [Effect] = links.keys.sorted { $0.number < $1.number }.map {
             .part($0, because: "this guest has a new certificate")
         }
-        return parting + seek(at: now)
+        return parting + updateDialTargets(at: now)
     }
 
     // MARK: Sources of addresses to dial
 
-    package mutating func follow(_ configuration: NodeConfiguration, at now: MonotonicTime) -> [Effect] {
+    package mutating func applyConfiguration(_ configuration: NodeConfiguration, at now: MonotonicTime)
+        -> [Effect]
+    {
         seeksHosts = configuration.discovers(by: .hosts)
         announcesOnLAN = configuration.discovers(by: .lan)
         seeds = configuration.otherSeeds
-        return seek(at: now)
+        return updateDialTargets(at: now)
     }
 
     /// Replaces the list of the domain's known hosts, and updates the addresses to dial.
-    package mutating func know(_ hosts: [KnownHost], at now: MonotonicTime) -> [Effect] {
+    package mutating func updateKnownHosts(_ hosts: [KnownHost], at now: MonotonicTime) -> [Effect] {
         self.hosts = hosts.filter { !$0.isOwn }
         ownName = hosts.first(where: \.isOwn)?.name ?? ""
-        return seek(at: now)
+        return updateDialTargets(at: now)
     }
 
     /// Records this host's current IP addresses and the endpoints at which its node can be reached.
-    package mutating func stand(
+    package mutating func updateOwnAddresses(
         at addresses: Set<IPAddress>, called endpoints: [Endpoint], at now: MonotonicTime
     ) -> [Effect] {
         if endpoints != ownEndpoints { lanDiscoveryPause = Limits.lanDiscoveryPause }
         ownEndpoints = endpoints
         // Close connections from a local address that this host has lost, because they are dead and would be slow to time out.
         let lost = links.filter { link in
-            link.value.own.map { !$0.isNear && !addresses.contains($0) } ?? false
+            link.value.own.map { !$0.isLoopbackOrLinkLocal && !addresses.contains($0) } ?? false
         }
         return lost.sorted { $0.key.number < $1.key.number }.map { link in
             .part(link.key, because: "this host no longer has the address \(link.value.own!)")
-        } + seek(at: now)
+        } + updateDialTargets(at: now)
     }
 
     /// Sets the addresses to dial that were discovered on the internet, replacing earlier results. Anybody may publish addresses there.
-    package mutating func find(_ addresses: [String], at now: MonotonicTime) -> [Effect] {
+    package mutating func setDiscoveredAddresses(_ addresses: [String], at now: MonotonicTime) -> [Effect] {
         let own = Set(ownEndpoints.map { "\($0)" })
-        return want(addresses.filter { !own.contains($0) }.map { ($0, now) }, from: .internet)
+        return setCandidates(addresses.filter { !own.contains($0) }.map { ($0, now) }, from: .internet)
     }
 
     /// Whether a known host that should be connected isn't, or this node has no known hosts and no connections.
     package var isMissingHosts: Bool { !missing.isEmpty || hosts.isEmpty && links.isEmpty }
 
-    private mutating func seek(at now: MonotonicTime) -> [Effect] {
+    private mutating func updateDialTargets(at now: MonotonicTime) -> [Effect] {
         var linked: [String: [String]] = [:]
         for link in links.values {
             if let host = link.host { linked[host, default: []] += [link.address].compactMap { $0 } }
         }
-        if guest != nil { return seekHost(linked: linked, at: now) }
+        if guest != nil { return updateGuestDialTargets(linked: linked, at: now) }
         // A connection to a seed doesn't count as chosen: every host has dialled the host that invited it, which would otherwise
         // keep all those connections in a large domain.
-        let chosen = few.choose(
+        let chosen = few.chooseNeighbours(
             among: hosts, linked: linked.mapValues { !$0.allSatisfy(seeds.contains) }, own: ownName, at: now)
         if let due = few.nextDeadline { timers.set(.review, at: max(due, now + .milliseconds(100))) }
         var addresses: [(String, MonotonicTime)] = []
@@ -187,29 +189,31 @@ package struct Neighbourhood: Sendable {
                 addresses.append((address, now + Limits.nextPlaceDelay * (UInt64(index) + turn)))
             }
         }
-        noteMissing((chosen ?? Set(hosts.map(\.name))).subtracting(linked.keys), at: now)
+        updateMissingHosts((chosen ?? Set(hosts.map(\.name))).subtracting(linked.keys), at: now)
         // Add new addresses first, so that a connection that both sources want isn't dropped.
-        let effects = want(Array(addresses.prefix(Limits.neighboursMaximum / 2)), from: .hosts)
-        reviewSeeds(isLarge: chosen != nil)
-        return effects + want(needsNoSeeds ? [] : seeds.map { ($0, now) }, from: .configuration)
+        let effects = setCandidates(Array(addresses.prefix(Limits.neighboursMaximum / 2)), from: .hosts)
+        updateNeedForSeeds(isLarge: chosen != nil)
+        return effects + setCandidates(needsNoSeeds ? [] : seeds.map { ($0, now) }, from: .configuration)
     }
 
-    private mutating func seekHost(linked: [String: [String]], at now: MonotonicTime) -> [Effect] {
+    private mutating func updateGuestDialTargets(linked: [String: [String]], at now: MonotonicTime)
+        -> [Effect]
+    {
         let usable: [KnownHost] = hosts.filter { !few.avoids($0.name, at: now) }
         let addresses: [String] = guest?.addresses(hosts: usable, seeds: seeds, linked: linked, at: now) ?? []
         if let due = guest?.nextChange(after: now) { timers.set(.review, at: due) }
-        return want(
+        return setCandidates(
             addresses.enumerated().map { ($1, now + Limits.nextPlaceDelay * UInt64($0)) }, from: .hosts)
     }
 
-    private mutating func reviewSeeds(isLarge: Bool) {
+    private mutating func updateNeedForSeeds(isLarge: Bool) {
         let others = Set(
             links.values.filter { link in link.address.map { !seeds.contains($0) } ?? true }.map(\.host))
         let least = Limits.overlayLinksMinimum
         needsNoSeeds = isLarge && seeksHosts && others.count >= (needsNoSeeds ? least / 2 : least - 1)
     }
 
-    private mutating func noteMissing(_ names: Set<String>, at now: MonotonicTime) {
+    private mutating func updateMissingHosts(_ names: Set<String>, at now: MonotonicTime) {
         if !names.isSubset(of: missing) {
             lanDiscoveryPause = Limits.lanDiscoveryPause
             timers.remove(.lanAnnouncement)
@@ -223,13 +227,15 @@ package struct Neighbourhood: Sendable {
     }
 
     /// Replaces the addresses that `source` contributes, and schedules each to be dialled at its given time.
-    private mutating func want(_ addresses: [(String, MonotonicTime)], from source: Source) -> [Effect] {
+    private mutating func setCandidates(_ addresses: [(String, MonotonicTime)], from source: Source)
+        -> [Effect]
+    {
         var effects: [Effect] = []
         let wanted = Set(addresses.map(\.0))
         for (address, candidate) in candidates.sorted(by: { $0.key < $1.key })
         where candidate.sources.contains(source) && !wanted.contains(address) {
             candidates[address]?.sources.remove(source)
-            guard !isWanted(address) else { continue }
+            guard !isDialTarget(address) else { continue }
             if candidate.isBusy {
                 effects.append(.drop(address))
             } else {
@@ -238,7 +244,7 @@ package struct Neighbourhood: Sendable {
             }
         }
         for (address, time) in addresses {
-            candidates[address, default: Candidate()].sources.insert(source)
+            candidates[address, default: DialCandidate()].sources.insert(source)
             // An address that is already scheduled keeps its dial time.
             if candidates[address]?.isBusy == false, timers[.dial(address)] == nil {
                 timers.set(.dial(address), at: time)
@@ -252,16 +258,16 @@ package struct Neighbourhood: Sendable {
     /// Records a successful handshake with another host's node.
     ///
     /// - Parameter address: the dialled address; nil for an incoming connection.
-    package mutating func met(
+    package mutating func connectionEstablished(
         _ link: Link, _ host: String?, at address: String?, from own: IPAddress?, at now: MonotonicTime
     ) -> [Effect] {
-        links[link] = Meeting(host: host, address: address, own: own)
+        links[link] = ConnectionInfo(host: host, address: address, own: own)
         if let address {
             candidates[address]?.pause = Limits.seedDelayMinimum
             candidates[address]?.met = now
             candidates[address]?.problem = nil
         }
-        return seek(at: now)
+        return updateDialTargets(at: now)
     }
 
     /// Records that a connection has closed or a dial has failed, and schedules the next attempt.
@@ -269,15 +275,17 @@ package struct Neighbourhood: Sendable {
     /// - Parameters:
     ///   - link: the closed connection; nil if none was established.
     ///   - chance: a random number for jitter, so that hosts that are disconnected together don't all redial together.
-    package mutating func parted(
+    package mutating func connectionEnded(
         _ link: Link?, from address: String?, because reason: String, at now: MonotonicTime,
         chance: UInt64 = 0
     ) -> [Effect] {
         if let link { links[link] = nil }
-        guard let address, let candidate = candidates[address], candidate.isBusy else { return seek(at: now) }
-        guard isWanted(address) else {
+        guard let address, let candidate = candidates[address], candidate.isBusy else {
+            return updateDialTargets(at: now)
+        }
+        guard isDialTarget(address) else {
             candidates[address] = nil
-            return seek(at: now)
+            return updateDialTargets(at: now)
         }
         var pause = candidate.pause
         candidates[address]?.pause = min(pause * 2, Limits.seedDelayMaximum)
@@ -290,17 +298,18 @@ package struct Neighbourhood: Sendable {
         candidates[address]?.met = nil
         candidates[address]?.isBusy = false
         candidates[address]?.problem = reason
-        if link == nil { noteFailure(at: address, now) }
+        if link == nil { recordDialFailure(at: address, now) }
         let less = pause.nanoseconds / 1_024 * (chance % 256)
         timers.set(.dial(address), at: now + .init(nanoseconds: pause.nanoseconds - less))
-        return (candidate.problem == reason ? [] : [.tell(address, problem: reason)]) + seek(at: now)
+        return (candidate.problem == reason ? [] : [.tell(address, problem: reason)])
+            + updateDialTargets(at: now)
     }
 
-    private mutating func noteFailure(at address: String, _ now: MonotonicTime) {
+    private mutating func recordDialFailure(at address: String, _ now: MonotonicTime) {
         let host = hosts.first { $0.endpoints.contains { "\($0)" == address } }
         // The host has failed only if none of its endpoints is still being dialled or connected, because another endpoint may answer.
         guard let host, host.endpoints.allSatisfy({ candidates["\($0)"]?.isBusy != true }) else { return }
-        few.failed(host.name, at: now)
+        few.recordDialFailure(host.name, at: now)
     }
 
     package mutating func passTime(to now: MonotonicTime) -> [Effect] {
@@ -314,7 +323,7 @@ package struct Neighbourhood: Sendable {
                 effects.append(.announceOnLAN)
                 lanDiscoveryPause = min(lanDiscoveryPause * 2, Limits.lanDiscoveryPauseMaximum)
                 timers.set(.lanAnnouncement, at: now + lanDiscoveryPause)
-            case .review: effects += seek(at: now)
+            case .review: effects += updateDialTargets(at: now)
             }
         }
         return effects
@@ -323,7 +332,9 @@ package struct Neighbourhood: Sendable {
 
 extension IPAddress {
     /// Whether this is a loopback or link-local address, which stays usable when the host's other addresses change.
-    fileprivate var isNear: Bool { isLoopback || (v4.map { $0 >> 16 == 0xA9FE } ?? (high >> 54 == 0x3FA)) }
+    fileprivate var isLoopbackOrLinkLocal: Bool {
+        isLoopback || (v4.map { $0 >> 16 == 0xA9FE } ?? (high >> 54 == 0x3FA))
+    }
 }
 
 extension Limits {

@@ -17,7 +17,7 @@ import Primitives
 import SidecarProtocol
 
 extension TopicTable {
-    struct Absences: Sendable {
+    struct FailureDetection: Sendable {
         /// The disconnected neighbours, and the time at which each will be probed.
         var sought: [String: MonotonicTime] = [:]
         /// The id of the latest announcement of each host that this host can't reach.
@@ -30,55 +30,59 @@ extension TopicTable {
     }
 
     /// Whether too many hosts are present to be fully connected.
-    var isLarge: Bool { store?.hostAnnouncements.count ?? 0 > Limits.hostsAllConnected }
+    var isLargeDomain: Bool { store?.hostAnnouncements.count ?? 0 > Limits.hostsAllConnected }
 
     /// Returns the host's latest announcement. The store may also still hold an announcement from before the host's node restarted.
-    private func word(of host: String) -> AnnouncementStore.Entry? {
+    private func latestAnnouncement(of host: String) -> AnnouncementStore.Entry? {
         store?.hostAnnouncements.filter { $0.announcement.identity.subject == .host(host) }
             .max { $0.expires < $1.expires }
     }
 
     /// Schedules a probe of a host after either side has closed the last connection to it.
-    mutating func seek(_ host: String, at now: MonotonicTime) {
+    mutating func scheduleProbe(_ host: String, at now: MonotonicTime) {
         absences.sought[host] = now + Limits.hostReturnDuration
     }
 
-    mutating func absenceDeadline(at now: MonotonicTime, effects: inout [Effect]) {
+    mutating func probeAbsentHosts(at now: MonotonicTime, effects: inout [Effect]) {
         for (host, due) in absences.sought.sorted(by: { $0.key < $1.key }) where due <= now {
             absences.sought[host] = nil
-            guard linkedHosts[host] == nil, let word = word(of: host), now < word.expires else { continue }
+            guard linkedHosts[host] == nil, let word = latestAnnouncement(of: host), now < word.expires else {
+                continue
+            }
             // Clear the lost mark unless a host has reported this one missing, because the mark may date from when the domain was
             // small.
-            if isLarge, absences.witnesses[word.id] == nil { lostHosts.remove(host) }
+            if isLargeDomain, absences.witnesses[word.id] == nil { lostHosts.remove(host) }
             effects.append(.seek(host, word.announcement.endpoints.filter { $0 != .nowhere }))
         }
     }
 
     /// Reports a host as missing after none of its ports has answered a probe.
-    mutating func isSilent(_ host: String, at now: Now, effects: inout [Effect]) {
-        guard linkedHosts[host] == nil, absences.sought[host] == nil, let word = word(of: host),
+    mutating func reportHostMissing(_ host: String, at now: Now, effects: inout [Effect]) {
+        guard linkedHosts[host] == nil, absences.sought[host] == nil, let word = latestAnnouncement(of: host),
             let own = ownHost?.subject, case .host(let ownName) = own
         else { return }
         if absences.missed.count >= Limits.missedHostsMaximum {
-            absences.missed = absences.missed.filter { self.word(of: $0.key)?.id == $0.value }
+            absences.missed = absences.missed.filter { self.latestAnnouncement(of: $0.key)?.id == $0.value }
         }
         guard absences.missed.count < Limits.missedHostsMaximum else { return }
         absences.missed[host] = word.id
-        testify(ownName, misses: word)
+        recordAbsenceReport(ownName, misses: word)
         effects.append(.miss(OverlayMessage.packed(absences.missed.values.sorted())))
     }
 
     /// Handles a host's new announcement: stops treating the host as missing, and processes its reports of missing hosts.
-    mutating func spoke(_ host: String, _ announcement: Announcement, at now: Now, effects: inout [Effect]) {
+    mutating func processAbsenceReports(
+        _ host: String, _ announcement: Announcement, at now: Now, effects: inout [Effect]
+    ) {
         absences.missed[host] = nil
         // Postpone a pending probe, because this may be the host's final announcement, which arrived after its connections closed.
-        if absences.sought[host] != nil { seek(host, at: now.monotonic) }
+        if absences.sought[host] != nil { scheduleProbe(host, at: now.monotonic) }
         guard announcement.identity != ownHost else { return }
-        let ids = KnownHost.missed(by: announcement)
+        let ids = KnownHost.missingHostIDsReported(by: announcement)
         guard !ids.isEmpty else { return }
         for word in store?.hostAnnouncements ?? [] where ids.contains(word.id) {
             if word.announcement.identity != ownHost {
-                testify(host, misses: word)
+                recordAbsenceReport(host, misses: word)
             } else if let said = listening.said, absences.nextAnswer <= now.monotonic {
                 absences.nextAnswer = now.monotonic + Limits.hostAnswerTimeout
                 effects.append(.listen(said))
@@ -86,9 +90,9 @@ extension TopicTable {
         }
     }
 
-    private mutating func testify(_ witness: String, misses word: AnnouncementStore.Entry) {
+    private mutating func recordAbsenceReport(_ witness: String, misses word: AnnouncementStore.Entry) {
         guard case .host(let name) = word.announcement.identity.subject, linkedHosts[name] == nil,
-            self.word(of: name)?.id == word.id
+            self.latestAnnouncement(of: name)?.id == word.id
         else { return }
         if absences.witnesses.count >= Limits.registeredHostsMaximum {
             let held = Set((store?.hostAnnouncements ?? []).map(\.id))
@@ -103,7 +107,7 @@ extension KnownHost {
     /// The key of the announcement extension that lists the ids of missing hosts' latest announcements.
     package static let missedKey = "missed"
 
-    static func missed(by host: Announcement) -> Set<UpdateID> {
+    static func missingHostIDsReported(by host: Announcement) -> Set<UpdateID> {
         let ids = try? OverlayMessage.unpacked(host.extensions[missedKey] ?? [])
         return Set(ids?.prefix(Limits.missedHostsMaximum) ?? [])
     }

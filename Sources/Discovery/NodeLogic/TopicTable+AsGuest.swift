@@ -7,23 +7,25 @@ import SidecarProtocol
 
 extension TopicTable {
     /// Records a guest's identity and sends its topics to its host. A guest does this instead of publishing a host announcement.
-    mutating func describeGuest(_ bytes: [UInt8], at now: Now, effects: inout [Effect]) {
+    mutating func updateGuestAnnouncement(_ bytes: [UInt8], at now: Now, effects: inout [Effect]) {
         guard let announcement = try? Announcement(canonical: bytes) else { return }
         isGuest = true
         ownHost = announcement.identity
-        let topics = HostTopics(of: announcement)
+        let topics = HostTopicFilter(of: announcement)
         if topics != listening.said {
             listening.said = topics
             effects += sortedNeighbours.map { .tell($0, topicsMessage) }
         }
-        reviewTopics(at: now.monotonic, effects: &effects)
+        updateAnnouncedTopics(at: now.monotonic, effects: &effects)
     }
 
     private var topicsMessage: NodeMessage {
-        .guest(.listens(topics: (listening.said ?? HostTopics()).bytes, version: Release.version))
+        .guest(.listens(topics: (listening.said ?? HostTopicFilter()).bytes, version: Release.version))
     }
 
-    mutating func hostSaid(_ message: NodeMessage, _ link: Neighbour, at now: Now, effects: inout [Effect]) {
+    mutating func handleHostMessage(
+        _ message: NodeMessage, _ link: Neighbour, at now: Now, effects: inout [Effect]
+    ) {
         switch message {
         case .guest(.accepted(false)):
             effects.append(.replace(link, because: "the host has no room for more guests"))
@@ -31,11 +33,11 @@ extension TopicTable {
         case .guest(.accepted(true)), .trust:
             neighbours[link]?.hasAccepted = true
             sentChains[link] = []
-            tellInstances(effects: &effects)
+            sendInstanceListToHost(effects: &effects)
             effects.append(.tell(link, topicsMessage))
             sendOpeningMessages(link, effects: &effects)
-            askToRegister(owners, effects: &effects)
-        case .refused(let reason): effects += owners.map { .send($0, .refused(reason)) }
+            requestReregistration(registeredClients, effects: &effects)
+        case .refused(let reason): effects += registeredClients.map { .send($0, .refused(reason)) }
         case .certificate, .announcement, .tombstone, .policy, .reach(.request), .reach(.relays),
             .reach(.waits):
             receive(message, from: link, at: now, effects: &effects)
@@ -44,7 +46,7 @@ extension TopicTable {
     }
 
     /// Sends this guest's list of running instances to its host, because workloads that only make calls have no announcements.
-    func tellInstances(effects: inout [Effect]) {
+    func sendInstanceListToHost(effects: inout [Effect]) {
         guard isGuest else { return }
         let instances: [KnownGuest.Instance] = KnownGuest.Instance.prefixFittingMessage(
             registrations.values.compactMap { KnownGuest.Instance(of: $0.chain) })
@@ -54,30 +56,30 @@ extension TopicTable {
     }
 
     /// Handles the loss of the connection to a host that had accepted this guest.
-    func hostLeft(effects: inout [Effect]) {
+    func handleHostDisconnect(effects: inout [Effect]) {
         if neighbours.values.contains(where: \.hasAccepted) {
-            return askToRegister(owners, effects: &effects)
+            return requestReregistration(registeredClients, effects: &effects)
         }
-        effects += owners.map { .send($0, .guest(.disconnected)) }
+        effects += registeredClients.map { .send($0, .guest(.disconnected)) }
     }
 
     /// Asks the sidecars to announce themselves again, because the guest's previous host is about to publish their deposited
     /// tombstones.
-    func askToRegister(_ clients: [Client], effects: inout [Effect]) {
+    func requestReregistration(_ clients: [Client], effects: inout [Effect]) {
         guard isGuest,
             let host = sortedNeighbours.compactMap({ neighbours[$0] }).last(where: \.hasAccepted)?.host
         else { return }
         effects += clients.map { .send($0, .guest(.connected(host: host))) }
     }
 
-    mutating func tellHost(of entry: AnnouncementStore.Entry, at now: Now, effects: inout [Effect]) {
+    mutating func notifyHost(of entry: AnnouncementStore.Entry, at now: Now, effects: inout [Effect]) {
         guard let registration = registrations[entry.announcement.instance],
             let tombstone = registration.tombstone
         else { return }
         for link in sortedNeighbours {
-            tell(link, registration.chain.message, registration.chain.leaf.hash, effects: &effects)
+            sendToNeighbour(link, registration.chain.message, registration.chain.leaf.hash, effects: &effects)
             effects.append(.tell(link, .guest(.deposit(tombstone: tombstone))))
-            tell(link, entry, at: now, effects: &effects)
+            sendToNeighbour(link, entry, at: now, effects: &effects)
         }
     }
 }

@@ -7,7 +7,7 @@ import Primitives
 import SidecarProtocol
 
 extension TopicTable {
-    mutating func list(_ link: Neighbour, effects: inout [Effect]) {
+    mutating func updateGuestListing(_ link: Neighbour, effects: inout [Effect]) {
         guard var guest = guests.links[link]?.guest else { return }
         guest.since = guests.listed[guest.issuerKeyID]?.since ?? guest.since
         guard guests.listed.updateValue(guest, forKey: guest.issuerKeyID) != guest else { return }
@@ -15,25 +15,27 @@ extension TopicTable {
     }
 
     /// Updates a guest's instances. The guest is listed once it has stated its version.
-    mutating func list(_ instances: [KnownGuest.Instance], of link: Neighbour, effects: inout [Effect]) {
+    mutating func updateGuestListing(
+        _ instances: [KnownGuest.Instance], of link: Neighbour, effects: inout [Effect]
+    ) {
         guard let guest = guests.links[link]?.guest else { return }
         guests.links[link]?.guest.instances = KnownGuest.Instance.prefixFittingMessage(
             instances.filter { instance in guest.names.contains { $0.matches(instance.workload) } })
-        if !guest.version.isEmpty { list(link, effects: &effects) }
+        if !guest.version.isEmpty { updateGuestListing(link, effects: &effects) }
     }
 
     /// Derives a guest's instances from the tombstones that it has deposited. A guest built from commit `fbf1f80b` doesn't list
     /// its instances, so only those that it announces are known.
-    mutating func listDeposits(of link: Neighbour, effects: inout [Effect]) {
+    mutating func listInstancesFromTombstones(of link: Neighbour, effects: inout [Effect]) {
         guard let state = guests.links[link], !state.guest.renewsAnywhere else { return }
         let instances: [KnownGuest.Instance] = state.deposits.values.compactMap { bytes in
             (try? Tombstone(canonical: bytes)).flatMap { store?.chain($0.certificateHash) }
                 .flatMap(KnownGuest.Instance.init)
         }
-        list(instances, of: link, effects: &effects)
+        updateGuestListing(instances, of: link, effects: &effects)
     }
 
-    mutating func unlist(_ keyID: [UInt8], effects: inout [Effect]) {
+    mutating func removeGuestListing(_ keyID: [UInt8], effects: inout [Effect]) {
         guard !guests.links.values.contains(where: { $0.guest.issuerKeyID == keyID }),
             guests.listed.removeValue(forKey: keyID) != nil
         else { return }
@@ -41,7 +43,7 @@ extension TopicTable {
         effects += sortedNeighbours.map { .tell($0, .guest(.left(issuerKeyID: keyID))) }
     }
 
-    func tellGuestList(to neighbour: Neighbour, effects: inout [Effect]) {
+    func sendGuestList(to neighbour: Neighbour, effects: inout [Effect]) {
         effects += guests.listed.values.map { .tell(neighbour, .guest(.arrived($0))) }
     }
 

@@ -18,7 +18,7 @@ extension TopicTable {
     struct Guests: Sendable {
         struct Link: Sendable {
             var guest: KnownGuest
-            var topics = HostTopics()
+            var topics = HostTopicFilter()
             /// The latest tombstone of each announced instance.
             var deposits: [InstanceID: [UInt8]] = [:]
         }
@@ -39,7 +39,7 @@ extension TopicTable {
             depositsHeldUntil = now + Limits.guestMoveDuration
         }
 
-        mutating func strand(_ guests: some Sequence<KnownGuest>, at now: MonotonicTime) {
+        mutating func markStranded(_ guests: some Sequence<KnownGuest>, at now: MonotonicTime) {
             stranded = stranded.filter { now < $0.value.until }
             for var guest in guests {
                 guest.isStranded = true
@@ -47,7 +47,7 @@ extension TopicTable {
             }
         }
 
-        var topics: HostTopics { links.values.reduce(HostTopics()) { $0.union($1.topics) } }
+        var topics: HostTopicFilter { links.values.reduce(HostTopicFilter()) { $0.union($1.topics) } }
 
         /// Returns the matching guest connections in a fixed order, so that the effects are deterministic.
         func connections(where isWanted: (Link) -> Bool) -> [Neighbour] {
@@ -55,13 +55,15 @@ extension TopicTable {
         }
     }
 
-    mutating func guestCame(_ link: Neighbour, _ issuer: Certificate, at now: Now, effects: inout [Effect]) {
+    mutating func handleGuestConnect(
+        _ link: Neighbour, _ issuer: Certificate, at now: Now, effects: inout [Effect]
+    ) {
         guard !isGuest, case .host(let own)? = ownHost?.subject,
             var guest = KnownGuest(issuer, host: own, since: now.wall)
         else { return effects.append(.dismiss(link, because: "this node doesn't accept guests")) }
         // Send the list of hosts first, because a guest that is rejected for lack of room needs it to find another host.
         sentChains[link] = []
-        tellHosts(to: link, at: now, effects: &effects)
+        sendHostAnnouncements(to: link, at: now, effects: &effects)
         let hasRoom: Bool = guests.links.count < capacity.guests
         effects.append(.tell(link, .guest(.accepted(hasRoom))))
         guard hasRoom else {
@@ -72,22 +74,25 @@ extension TopicTable {
         sendOpeningMessages(link, effects: &effects)
     }
 
-    mutating func guestSaid(_ message: NodeMessage, _ link: Neighbour, at now: Now, effects: inout [Effect]) {
+    mutating func handleGuestMessage(
+        _ message: NodeMessage, _ link: Neighbour, at now: Now, effects: inout [Effect]
+    ) {
         guard let state = guests.links[link] else { return }
         switch message {
         case .guest(.listens(let filter, let version)):
             guests.links[link]?.guest.version = version
-            list(link, effects: &effects)
-            listen(for: link, to: HostTopics(filter) ?? .everything, at: now, effects: &effects)
+            updateGuestListing(link, effects: &effects)
+            updateGuestTopics(
+                for: link, to: HostTopicFilter(filter) ?? .everything, at: now, effects: &effects)
         case .guest(.runs(let instances)):
             guests.links[link]?.guest.renewsAnywhere = true
-            list(instances, of: link, effects: &effects)
+            updateGuestListing(instances, of: link, effects: &effects)
         case .certificate(let leaf, _):
             guard (try? Certificate(canonical: leaf))?.issuerKeyID == state.guest.issuerKeyID else { return }
             receive(message, from: link, at: now, effects: &effects)
         case .guest(.deposit(let bytes)):
             guard let tombstone = try? Tombstone(canonical: bytes),
-                isOwn(tombstone.certificateHash, of: state.guest)
+                isGuestCertificate(tombstone.certificateHash, of: state.guest)
             else { return }
             guard
                 state.deposits[tombstone.instance] != nil
@@ -99,36 +104,36 @@ extension TopicTable {
                 return
             }
             guests.links[link]?.deposits[tombstone.instance] = bytes
-            listDeposits(of: link, effects: &effects)
+            listInstancesFromTombstones(of: link, effects: &effects)
         case .announcement(let bytes, _):
             guard let announcement = try? Announcement(canonical: bytes),
                 state.deposits[announcement.instance] != nil,
-                isOwn(announcement.certificateHash, of: state.guest)
+                isGuestCertificate(announcement.certificateHash, of: state.guest)
             else { return }
             // Record the route here, because the announcement may already be stored from the guest's previous connection.
-            heard(of: announcement, from: link)
+            recordRoute(of: announcement, from: link)
             receive(message, from: link, at: now, effects: &effects)
         case .tombstone(let bytes):
             guard let tombstone = try? Tombstone(canonical: bytes),
-                isOwn(tombstone.certificateHash, of: state.guest)
+                isGuestCertificate(tombstone.certificateHash, of: state.guest)
             else { return }
             guests.links[link]?.deposits[tombstone.instance] = nil
-            listDeposits(of: link, effects: &effects)
+            listInstancesFromTombstones(of: link, effects: &effects)
             receive(message, from: link, at: now, effects: &effects)
         case .trust:
             // Send everything again, because the guest may have rejected announcements under roots that it has only now learned.
             sentChains[link] = []
-            guests.links[link]?.topics = HostTopics()
-            tellHosts(to: link, at: now, effects: &effects)
+            guests.links[link]?.topics = HostTopicFilter()
+            sendHostAnnouncements(to: link, at: now, effects: &effects)
             sendOpeningMessages(link, effects: &effects)
-            listen(for: link, to: state.topics, at: now, effects: &effects)
+            updateGuestTopics(for: link, to: state.topics, at: now, effects: &effects)
         case .policy, .reach(.relayMe): receive(message, from: link, at: now, effects: &effects)
         default: break
         }
     }
 
     /// Returns whether the guest issued the certificate, and no other issuer's workload uses the certificate's instance ID.
-    private func isOwn(_ certificateHash: [UInt8], of guest: KnownGuest) -> Bool {
+    private func isGuestCertificate(_ certificateHash: [UInt8], of guest: KnownGuest) -> Bool {
         guard let chain = store?.chain(certificateHash), chain.leaf.issuerKeyID == guest.issuerKeyID else {
             return false
         }
@@ -136,68 +141,69 @@ extension TopicTable {
             == true
     }
 
-    private mutating func listen(
-        for link: Neighbour, to topics: HostTopics, at now: Now, effects: inout [Effect]
+    private mutating func updateGuestTopics(
+        for link: Neighbour, to topics: HostTopicFilter, at now: Now, effects: inout [Effect]
     ) {
         guard let known = guests.links[link]?.topics, known != topics else { return }
         guests.links[link]?.topics = topics
         func isNew(_ topic: TopicID) -> Bool { topics.contains(topic) && !known.contains(topic) }
         for burial in store?.storedTombstones ?? [] where burial.topics.contains(where: isNew) {
-            tell(link, burial, effects: &effects)
+            sendToNeighbour(link, burial, effects: &effects)
         }
         for topic in store?.topics ?? [] where isNew(topic) && topic != store?.hostsTopic {
             for entry in store?.announcements(on: topic) ?? [] where now.monotonic < entry.expires {
-                tell(link, entry, at: now, effects: &effects)
+                sendToNeighbour(link, entry, at: now, effects: &effects)
             }
         }
-        reviewTopics(at: now.monotonic, effects: &effects)
+        updateAnnouncedTopics(at: now.monotonic, effects: &effects)
     }
 
     // MARK: Forwarding updates to guests
 
     /// Sends a workload's announcement to the guests that listen to it, and a host's announcement to all guests.
-    mutating func tellGuests(
+    mutating func notifyGuests(
         of announcement: Announcement, except sender: Neighbour?, at now: Now, effects: inout [Effect]
     ) {
         let topic: TopicID = announcement.topic
         guard !guests.links.isEmpty, let entry = store?.entry(announcement.instance, on: topic) else {
             return
         }
-        let needed: HostTopics = topic == store?.hostsTopic ? HostTopics() : HostTopics([topic])
+        let needed: HostTopicFilter =
+            topic == store?.hostsTopic ? HostTopicFilter() : HostTopicFilter([topic])
         for link in guests.connections(where: { $0.topics.isSuperset(of: needed) }) where link != sender {
-            tell(link, entry, at: now, effects: &effects)
+            sendToNeighbour(link, entry, at: now, effects: &effects)
         }
     }
 
-    mutating func tellGuests(
+    mutating func notifyGuests(
         of burial: AnnouncementStore.StoredTombstone, except sender: Neighbour?, effects: inout [Effect]
     ) {
         for link in guests.connections(where: { burial.topics.contains(where: $0.topics.contains) })
         where link != sender {
-            tell(link, burial, effects: &effects)
+            sendToNeighbour(link, burial, effects: &effects)
         }
     }
 
     // MARK: Guest disconnection
 
-    mutating func guestLeft(_ link: Neighbour, at now: MonotonicTime) {
+    mutating func handleGuestDisconnect(_ link: Neighbour, at now: MonotonicTime) {
         guard let state = guests.links.removeValue(forKey: link) else { return }
         guests.ended.append((state, max(now + Limits.guestReturnDelay, guests.depositsHeldUntil)))
     }
 
-    mutating func guestDeadline(at now: Now, effects: inout [Effect]) {
+    mutating func publishDueGuestTombstones(at now: Now, effects: inout [Effect]) {
         while let (link, due) = guests.ended.first, due <= now.monotonic {
             guests.ended.removeFirst()
             for bytes in link.deposits.values.sorted(by: { $0.lexicographicallyPrecedes($1) }) {
                 guard let tombstone = try? Tombstone(canonical: bytes),
-                    isOwn(tombstone.certificateHash, of: link.guest),
+                    isGuestCertificate(tombstone.certificateHash, of: link.guest),
                     store?.entries(of: tombstone.instance).contains(where: {
                         tombstone.cancels($0.announcement)
                     }) == true
                 else { continue }
-                bury(bytes, from: nil, at: now, effects: &effects)
+                acceptTombstone(bytes, from: nil, at: now, effects: &effects)
             }
-            unlist(link.guest.issuerKeyID, effects: &effects)
+            removeGuestListing(link.guest.issuerKeyID, effects: &effects)
         }
     }
 }

@@ -11,7 +11,7 @@ extension TopicTable {
     mutating func announceHost(
         _ bytes: [UInt8], _ chain: CertificateChain, at now: Now, effects: inout [Effect]
     ) {
-        guard !chain.issuer.isGuest else { return describeGuest(bytes, at: now, effects: &effects) }
+        guard !chain.issuer.isGuest else { return updateGuestAnnouncement(bytes, at: now, effects: &effects) }
         do throws(StoreRefusal) {
             _ = try store?.addChain(leaf: chain.leaf.encoded, issuer: chain.issuer.encoded, at: now)
         } catch {
@@ -19,34 +19,36 @@ extension TopicTable {
         }
         guard case .stored(let announcement)? = store?.accept(bytes, at: now) else { return }
         ownHost = announcement.identity
-        let topics = HostTopics(of: announcement)
+        let topics = HostTopicFilter(of: announcement)
         listening.said = topics
         updates.listened = updates.listened.union(topics)
-        saw(announcement, at: now, effects: &effects)
-        reviewTopics(at: now.monotonic, effects: &effects)
-        tellNeighbours(of: announcement, except: nil, at: now, effects: &effects)
+        recordHost(announcement, at: now, effects: &effects)
+        updateAnnouncedTopics(at: now.monotonic, effects: &effects)
+        notifyNeighbours(of: announcement, except: nil, at: now, effects: &effects)
     }
 
     /// Stores and forwards a LAN announcement if its signatures are valid. Invalid ones aren't logged, because unauthenticated
     /// peers can send them.
-    mutating func discovered(_ lanAnnouncement: LANAnnouncement, at now: Now, effects: inout [Effect]) {
+    mutating func handleLANAnnouncement(
+        _ lanAnnouncement: LANAnnouncement, at now: Now, effects: inout [Effect]
+    ) {
         guard
             (try? store?.addChain(leaf: lanAnnouncement.leaf, issuer: lanAnnouncement.issuer, at: now))
                 != nil,
             case .stored(let announcement)? = store?.accept(lanAnnouncement.announcement, at: now)
         else { return }
-        saw(announcement, at: now, effects: &effects)
-        tellNeighbours(of: announcement, except: nil, at: now, effects: &effects)
+        recordHost(announcement, at: now, effects: &effects)
+        notifyNeighbours(of: announcement, except: nil, at: now, effects: &effects)
     }
 
     /// Updates the known hosts from a newly stored announcement. Does nothing for a workload's announcement.
-    mutating func saw(_ announcement: Announcement, at now: Now, effects: inout [Effect]) {
+    mutating func recordHost(_ announcement: Announcement, at now: Now, effects: inout [Effect]) {
         guard case .host(let name) = announcement.identity.subject,
             let chain = store?.chain(announcement.certificateHash)
         else { return }
         lostHosts.remove(name)
-        spoke(name, announcement, at: now, effects: &effects)
-        reviewSize(at: now.monotonic)
+        processAbsenceReports(name, announcement, at: now, effects: &effects)
+        updateGossipMode(at: now.monotonic)
         let version = String(decoding: announcement.extensions[KnownHost.versionKey] ?? [], as: UTF8.self)
         var host = KnownHost(
             name: name, issuerKeyID: chain.issuer.signingKey.keyID,
@@ -59,12 +61,12 @@ extension TopicTable {
         host.enforcesRequestRules = announcement.capabilities & Announcement.enforcesRequestRules != 0
         host.readsWideSyntax = announcement.capabilities & Announcement.readsWideSyntax != 0
         host.sharesGuestTokens = announcement.capabilities & Announcement.sharesGuestTokens != 0
-        if !isSuperseded(chain), saw(host, effects: &effects) {
-            tellGuests(of: announcement, except: nil, at: now, effects: &effects)
+        if !isSuperseded(chain), recordHost(host, effects: &effects) {
+            notifyGuests(of: announcement, except: nil, at: now, effects: &effects)
         }
         guard announcement.identity != ownHost, !isGuest else { return }
-        listens(name, announcement, at: now, effects: &effects)
-        reviewTopics(at: now.monotonic, effects: &effects)
+        handleDeclaredTopics(name, announcement, at: now, effects: &effects)
+        updateAnnouncedTopics(at: now.monotonic, effects: &effects)
     }
 
     /// Whether the host has announced itself with a later certificate. Others still relay the announcement of its former node,
@@ -80,7 +82,7 @@ extension TopicTable {
     }
 
     /// Records that a connection to a host's node has opened or closed.
-    mutating func hostIsLinked(
+    mutating func updateHostConnection(
         _ name: String, issuerKeyID: [UInt8], _ isLinked: Bool, at now: Now, effects: inout [Effect]
     ) {
         linkedHosts[name, default: 0] += isLinked ? 1 : -1
@@ -89,31 +91,31 @@ extension TopicTable {
             lostHosts.remove(name)
         } else if !isGuest {
             // In a large domain, healthy hosts also disconnect from each other, so only a small domain marks the host as lost.
-            if !isLarge { lostHosts.insert(name) }
-            seek(name, at: now.monotonic)
+            if !isLargeDomain { lostHosts.insert(name) }
+            scheduleProbe(name, at: now.monotonic)
         }
-        saw(KnownHost(name: name, issuerKeyID: issuerKeyID, at: now.wall), effects: &effects)
+        recordHost(KnownHost(name: name, issuerKeyID: issuerKeyID, at: now.wall), effects: &effects)
         // Persist the hosts on disconnection, because the host's last-seen time matters from now on.
-        if !isLinked { keepHosts(effects: &effects) }
+        if !isLinked { persistKnownHosts(effects: &effects) }
     }
 
     /// Adds or updates a known host, unless its issuer is revoked. Returns whether the host is new or has changed.
     @discardableResult
-    private mutating func saw(_ host: KnownHost, effects: inout [Effect]) -> Bool {
+    private mutating func recordHost(_ host: KnownHost, effects: inout [Effect]) -> Bool {
         guard !revokedIssuers.contains(host.issuerKeyID), knownHosts?.recordSighting(host) == true else {
             return false
         }
-        keepHosts(effects: &effects)
+        persistKnownHosts(effects: &effects)
         return true
     }
 
-    private func keepHosts(effects: inout [Effect]) {
+    private func persistKnownHosts(effects: inout [Effect]) {
         guard let knownHosts else { return }
         effects.append(.persistHosts(knownHosts.encoded()))
     }
 
     /// Restores the hosts that an earlier node saved, unless they are another domain's.
-    mutating func savedHosts(_ bytes: [UInt8]) {
+    mutating func restoreHosts(_ bytes: [UInt8]) {
         guard let saved = try? KnownHosts(canonical: bytes), saved.domain == knownHosts?.domain else {
             return
         }
@@ -146,21 +148,21 @@ extension TopicTable {
     mutating func forgetRevokedHosts(effects: inout [Effect]) {
         let revoked = revokedIssuers
         guard knownHosts?.removeHosts(issuers: revoked) == true else { return }
-        keepHosts(effects: &effects)
+        persistKnownHosts(effects: &effects)
     }
 
     // MARK: Endpoints shared by this host's sidecars
 
     /// Records the node's endpoints, through which peers reach this host's sidecars, and notifies the sidecars of a change.
-    mutating func reachable(at endpoints: [Endpoint], _ now: MonotonicTime, effects: inout [Effect]) {
+    mutating func setReachable(at endpoints: [Endpoint], _ now: MonotonicTime, effects: inout [Effect]) {
         guard endpoints != reachableEndpoints else { return }
         if !reachableEndpoints.allSatisfy(endpoints.contains) { guests.addressLost(at: now) }
         reachableEndpoints = endpoints
-        tellReachable(effects: &effects)
+        sendReachableEndpoints(effects: &effects)
     }
 
-    func tellReachable(effects: inout [Effect]) {
-        for client in owners {
+    func sendReachableEndpoints(effects: inout [Effect]) {
+        for client in registeredClients {
             effects.append(.send(client, .reachable(reachableEndpoints, relays: relays, zone: zones.current)))
         }
     }
@@ -168,18 +170,18 @@ extension TopicTable {
     // MARK: This host's zone
 
     /// The sources of this host's zone. The config file takes precedence over the host's labels.
-    struct Zones: Sendable {
+    struct ZoneSources: Sendable {
         var configured: Zone?
         var labelled: Zone?
 
         var current: Zone? { configured ?? labelled }
     }
 
-    mutating func change(_ zones: Zones, effects: inout [Effect]) {
+    mutating func updateZones(_ zones: ZoneSources, effects: inout [Effect]) {
         let former = self.zones
         self.zones = zones
         if zones.labelled != former.labelled { effects.append(.persistZone(zones.labelled)) }
-        if zones.current != former.current { tellReachable(effects: &effects) }
+        if zones.current != former.current { sendReachableEndpoints(effects: &effects) }
     }
 }
 

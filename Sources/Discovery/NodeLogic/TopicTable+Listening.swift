@@ -19,17 +19,17 @@ import Primitives
 import SidecarProtocol
 
 /// The topics that the domain's hosts listen to, and the topics that this host has announced to them.
-struct Listening: Sendable {
+struct TopicSubscriptions: Sendable {
     /// The instance that sent a host's latest announcement, and the topics whose announcements that host has been sent.
-    struct Heard: Sendable {
+    struct DeclaredTopics: Sendable {
         /// The instance ID in the host's latest announcement; nil before its first announcement.
         var instance: InstanceID?
-        var topics: HostTopics
+        var topics: HostTopicFilter
     }
 
-    var heard: [String: Heard] = [:]
+    var heard: [String: DeclaredTopics] = [:]
     /// The topics that this host has announced that it listens to; nil until it has announced itself.
-    var said: HostTopics?
+    var said: HostTopicFilter?
     /// The time at which to check whether unused topics can be removed from this host's announcement.
     var narrows: MonotonicTime?
     /// The deadline for new neighbours to declare their topics. After it, they are treated as hosts that never declare any.
@@ -40,14 +40,14 @@ struct Listening: Sendable {
 
 /// A snapshot of which hosts listen to which topics.
 struct TopicListeners {
-    var neighbours: [String: HostTopics] = [:]
+    var neighbours: [String: HostTopicFilter] = [:]
     /// The topics of all hosts that aren't neighbours.
-    var others = HostTopics()
+    var others = HostTopicFilter()
 
     /// Returns whether announcements on `topic` should be sent to the neighbour `host`.
     ///
     /// - Parameter host: the neighbour's name; nil if unknown.
-    func want(_ topic: TopicID, at host: String?) -> Bool {
+    func shouldSend(_ topic: TopicID, at host: String?) -> Bool {
         guard let topics = host.flatMap({ neighbours[$0] }) else { return true }
         return others.contains(topic) || topics.contains(topic)
     }
@@ -60,7 +60,7 @@ extension TopicTable {
         for entry in store?.hostAnnouncements ?? [] where now < entry.expires {
             let identity = entry.announcement.identity
             guard case .host(let name) = identity.subject, identity != ownHost else { continue }
-            let topics = HostTopics(of: entry.announcement)
+            let topics = HostTopicFilter(of: entry.announcement)
             if linked.contains(name) {
                 // Merge the topics, because the announcement from a restarted node's previous run may still be stored.
                 listeners.neighbours[name] = listeners.neighbours[name]?.union(topics) ?? topics
@@ -72,74 +72,77 @@ extension TopicTable {
     }
 
     /// Returns the union of all hosts' topics. In a large domain, every host stores the announcements on these topics.
-    func listenedByAll(at now: MonotonicTime) -> HostTopics {
-        (store?.hostAnnouncements ?? []).reduce(listening.said ?? HostTopics()) { topics, entry in
-            now < entry.expires ? topics.union(HostTopics(of: entry.announcement)) : topics
+    func topicsOfAllHosts(at now: MonotonicTime) -> HostTopicFilter {
+        (store?.hostAnnouncements ?? []).reduce(listening.said ?? HostTopicFilter()) { topics, entry in
+            now < entry.expires ? topics.union(HostTopicFilter(of: entry.announcement)) : topics
         }
     }
 
     // MARK: Other hosts' topics
 
     /// Records that a new neighbour hasn't declared its topics. Such a neighbour is sent everything when it connects.
-    mutating func noteSilence(of host: String?, _ listeners: TopicListeners, at now: MonotonicTime) {
+    mutating func recordUndeclaredTopics(of host: String?, _ listeners: TopicListeners, at now: MonotonicTime)
+    {
         guard let host, listeners.neighbours[host] == nil else { return }
-        listening.heard[host] = Listening.Heard(instance: nil, topics: .everything)
+        listening.heard[host] = TopicSubscriptions.DeclaredTopics(instance: nil, topics: .everything)
         listening.silenceEnds = listening.silenceEnds ?? now + Limits.hostSilenceTimeout
     }
 
     /// Records the topics that a host has declared, and sends it the announcements on its newly added topics.
-    mutating func listens(_ name: String, _ host: Announcement, at now: Now, effects: inout [Effect]) {
-        let topics = HostTopics(of: host)
-        spreadAgain(topics, at: now, effects: &effects)
+    mutating func handleDeclaredTopics(
+        _ name: String, _ host: Announcement, at now: Now, effects: inout [Effect]
+    ) {
+        let topics = HostTopicFilter(of: host)
+        spreadNewlyWantedTopics(topics, at: now, effects: &effects)
         let last = listening.heard[name]
         let known = last?.instance == nil || last?.instance == host.instance ? last?.topics : nil
         if listening.heard.count >= Limits.registeredHostsMaximum { listening.heard = [:] }
-        listening.heard[name] = Listening.Heard(instance: host.instance, topics: topics)
+        listening.heard[name] = TopicSubscriptions.DeclaredTopics(instance: host.instance, topics: topics)
         guard known?.isSuperset(of: topics) != true else { return }
         let own = neighbours.filter { $0.value.host == name }.keys
         // Skip neighbours that have already received these announcements through the updates that all hosts store.
         let ways = (own.isEmpty ? Array(neighbours.keys) : Array(own)).filter {
-            !updates.isSparing || isToldAll($0)
+            !updates.usesDigests || needsFullUpdates($0)
         }.sorted { $0.number < $1.number }
         for entry in store?.allEntries ?? [] where now.monotonic < entry.expires {
             let topic = entry.announcement.topic
             guard topics.contains(topic), known?.contains(topic) != true, topic != store?.hostsTopic else {
                 continue
             }
-            for way in ways { tell(way, entry, at: now, effects: &effects) }
+            for way in ways { sendToNeighbour(way, entry, at: now, effects: &effects) }
         }
     }
 
     // MARK: This host's topics
 
-    private func wanted(at now: MonotonicTime) -> HostTopics {
-        guard !isGuest else { return HostTopics(subscribers.keys) }
+    private func neededTopics(at now: MonotonicTime) -> HostTopicFilter {
+        guard !isGuest else { return HostTopicFilter(subscribers.keys) }
         let known = listeners(at: now).neighbours
         let speaksForOthers = neighbours.values.contains { neighbour in
             neighbour.came + Limits.hostSilenceTimeout <= now && neighbour.host.flatMap { known[$0] } == nil
         }
-        return speaksForOthers ? .everything : HostTopics(subscribers.keys).union(guests.topics)
+        return speaksForOthers ? .everything : HostTopicFilter(subscribers.keys).union(guests.topics)
     }
 
     /// Updates this host's topics after subscribers or neighbours have changed. New topics are announced immediately, and unused
     /// ones are withdrawn later.
-    mutating func reviewTopics(at now: MonotonicTime, effects: inout [Effect]) {
+    mutating func updateAnnouncedTopics(at now: MonotonicTime, effects: inout [Effect]) {
         guard let said = listening.said else { return }
-        let wanted = wanted(at: now)
+        let wanted = neededTopics(at: now)
         if !said.isSuperset(of: wanted) { effects.append(.listen(said.union(wanted))) }
         if said != wanted, listening.narrows == nil { listening.narrows = now + Limits.hostTopicsKept }
     }
 
-    mutating func listeningDeadline(at now: MonotonicTime, effects: inout [Effect]) {
+    mutating func handleTopicDeadlines(at now: MonotonicTime, effects: inout [Effect]) {
         if let end = listening.silenceEnds, end <= now {
             // Schedule the next deadline, for neighbours that connected later and still have time to declare their topics.
             let next = neighbours.values.map { $0.came + Limits.hostSilenceTimeout }.filter { now < $0 }.min()
             listening.silenceEnds = next
-            reviewTopics(at: now, effects: &effects)
+            updateAnnouncedTopics(at: now, effects: &effects)
         }
         if let due = listening.narrows, due <= now {
             listening.narrows = nil
-            let wanted = wanted(at: now)
+            let wanted = neededTopics(at: now)
             if let said = listening.said, said != wanted { effects.append(.listen(wanted)) }
         }
     }

@@ -18,7 +18,7 @@ extension TopicTable {
     package var signedPolicy: SignedPolicy? { policy?.store.highestValidPolicy }
 
     /// A policy that was signed concurrently with `signedPolicy`, if there is one.
-    package var rivalPolicy: SignedPolicy? { policy?.store.firstConcurrentPolicy }
+    package var concurrentPolicy: SignedPolicy? { policy?.store.firstConcurrentPolicy }
 
     /// All held policies, the newest first.
     package var signedPolicies: [SignedPolicy] { policy?.store.policies ?? [] }
@@ -26,11 +26,11 @@ extension TopicTable {
     /// The superseded policies, which apply again if their successor's signing key is revoked.
     package var replacedPolicies: [SignedPolicy] { policy?.store.replaced ?? [] }
 
-    package mutating func recall(replacedPolicy bytes: [UInt8]) {
+    package mutating func restore(replacedPolicy bytes: [UInt8]) {
         if let bundle { policy?.restore(replaced: bytes, bundle: bundle) }
     }
 
-    mutating func policyTrust(_ bundle: TrustBundle) {
+    mutating func updatePolicyTrust(_ bundle: TrustBundle) {
         self.bundle = bundle
         if policy == nil || policy?.store.domain != bundle.id {
             policy = PolicyExchange(domain: bundle.id, keepsReplaced: true)
@@ -39,44 +39,44 @@ extension TopicTable {
     }
 
     /// Restores a policy that an earlier node saved.
-    mutating func savedPolicy(_ bytes: [UInt8], effects: inout [Effect]) {
+    mutating func restorePolicy(_ bytes: [UInt8], effects: inout [Effect]) {
         guard let bundle, policy != nil else { return }
-        follow(policy?.receive(bytes, from: nil, bundle: bundle) ?? [], effects: &effects)
+        handlePolicyEvents(policy?.receive(bytes, from: nil, bundle: bundle) ?? [], effects: &effects)
     }
 
-    mutating func policyMessage(
+    mutating func handlePolicyMessage(
         _ message: PolicyMessage, from client: Client, at now: Now, effects: inout [Effect]
     ) {
         clients[client]?.hearsPolicy = true
-        policyMessage(message, from: .client(client), at: now, effects: &effects)
+        handlePolicyMessage(message, from: .client(client), at: now, effects: &effects)
     }
 
-    mutating func policyMessage(
+    mutating func handlePolicyMessage(
         _ message: PolicyMessage, from neighbour: Neighbour, at now: Now, effects: inout [Effect]
     ) {
-        policyMessage(message, from: .neighbour(neighbour), at: now, effects: &effects)
+        handlePolicyMessage(message, from: .neighbour(neighbour), at: now, effects: &effects)
     }
 
-    private mutating func policyMessage(
+    private mutating func handlePolicyMessage(
         _ message: PolicyMessage, from peer: PolicyPeer, at now: Now, effects: inout [Effect]
     ) {
         guard let bundle else {
-            return refuse("this node has no trust domain yet", to: peer, effects: &effects)
+            return sendPolicyRefusal("this node has no trust domain yet", to: peer, effects: &effects)
         }
         let partBytes =
             if case .neighbour = peer { Limits.policyPartBytesBetweenNodes } else {
                 Limits.policyPartBytesMaximum
             }
         let events = policy?.handle(message, from: peer, partBytes: partBytes, bundle: bundle, at: now) ?? []
-        follow(events, effects: &effects)
+        handlePolicyEvents(events, effects: &effects)
     }
 
     mutating func policyPeerLeft(_ peer: PolicyPeer, at now: MonotonicTime, effects: inout [Effect]) {
-        follow(policy?.removePeer(peer, at: now) ?? [], effects: &effects)
+        handlePolicyEvents(policy?.removePeer(peer, at: now) ?? [], effects: &effects)
     }
 
-    mutating func policyDeadline(at now: MonotonicTime, effects: inout [Effect]) {
-        follow(policy?.handleDeadline(at: now) ?? [], effects: &effects)
+    mutating func handlePolicyDeadline(at now: MonotonicTime, effects: inout [Effect]) {
+        handlePolicyEvents(policy?.handleDeadline(at: now) ?? [], effects: &effects)
     }
 
     /// Sends a new client the opening messages of the policy exchange: the policy heads (version summaries) and beacons.
@@ -107,7 +107,7 @@ extension TopicTable {
 
     // MARK: Handling policy exchange events
 
-    private mutating func follow(
+    private mutating func handlePolicyEvents(
         _ events: [PolicyExchange<PolicyPeer>.Event], effects: inout [Effect]
     ) {
         for event in events {
@@ -119,7 +119,7 @@ extension TopicTable {
             case .toBeRead: break
             case .adopted(let signed):
                 effects.append(.log(.notice, "received policy \(signed.head)"))
-                keep(signed, effects: &effects)
+                persistAndAnnounce(signed, effects: &effects)
             case .conflict(let signed):
                 let held = policy?.store.policies ?? []
                 let heads = held.map(\.head.description).joined(separator: " and ")
@@ -130,22 +130,23 @@ extension TopicTable {
                         isPlain
                             ? "concurrently signed policies all apply until the next policy: \(heads)"
                             : "two policies with the same epoch conflict: \(heads)"))
-                keep(signed, effects: &effects)
-            case .beacon(let bytes, let sender): tellAll([.beacon(bytes)], except: sender, effects: &effects)
+                persistAndAnnounce(signed, effects: &effects)
+            case .beacon(let bytes, let sender):
+                broadcastPolicyMessages([.beacon(bytes)], except: sender, effects: &effects)
             case .refused(let error, let peer):
                 effects.append(.log(.warning, "policy refused: \(error)"))
-                if let peer { refuse("\(error)", to: peer, effects: &effects) }
+                if let peer { sendPolicyRefusal("\(error)", to: peer, effects: &effects) }
             }
         }
     }
 
-    private mutating func keep(_ signed: SignedPolicy, effects: inout [Effect]) {
+    private mutating func persistAndAnnounce(_ signed: SignedPolicy, effects: inout [Effect]) {
         effects.append(.persistPolicy(signed.encoded))
         forgetRevokedHosts(effects: &effects)
-        tellAll(policy?.store.heads.map { .head($0) } ?? [], except: nil, effects: &effects)
+        broadcastPolicyMessages(policy?.store.heads.map { .head($0) } ?? [], except: nil, effects: &effects)
     }
 
-    private func tellAll(
+    private func broadcastPolicyMessages(
         _ messages: [PolicyMessage], except sender: PolicyPeer?, effects: inout [Effect]
     ) {
         let hearing = clients.filter { $0.value.hearsPolicy && sender != .client($0.key) }.keys
@@ -161,7 +162,7 @@ extension TopicTable {
     }
 
     /// Sends the reason for a rejection to a client. Other nodes aren't notified, because they would only log it.
-    private func refuse(_ reason: String, to peer: PolicyPeer, effects: inout [Effect]) {
+    private func sendPolicyRefusal(_ reason: String, to peer: PolicyPeer, effects: inout [Effect]) {
         guard case .client(let client) = peer else { return }
         effects.append(.send(client, .refused("policy refused: \(reason)")))
     }

@@ -13,23 +13,29 @@ import SidecarProtocol
 
 extension TopicTable {
     /// Forwards a local sidecar's request to be called back by its callee.
-    mutating func call(_ route: RoutedCallbackRequest, from client: Client, effects: inout [Effect]) {
+    mutating func requestCallback(
+        _ route: RoutedCallbackRequest, from client: Client, effects: inout [Effect]
+    ) {
         guard passedCalls.insert(route.number) else { return }
         effects.append(.awaits(client, route.number))
-        pass(route, except: nil, effects: &effects)
+        forwardCallbackRequest(route, except: nil, effects: &effects)
     }
 
-    mutating func reached(_ message: ReachabilityMessage, _ neighbour: Neighbour, effects: inout [Effect]) {
+    mutating func handleReachMessage(
+        _ message: ReachabilityMessage, _ neighbour: Neighbour, effects: inout [Effect]
+    ) {
         switch message {
         case .request(let route):
-            if passedCalls.insert(route.number) { pass(route, except: neighbour, effects: &effects) }
+            if passedCalls.insert(route.number) {
+                forwardCallbackRequest(route, except: neighbour, effects: &effects)
+            }
         case .relayMe(let callees, let isAll):
             effects.append(.relay(neighbour, callees, isAll: isAll))
         case .relays(let isWilling): effects.append(.isRelay(neighbour, isWilling))
         case .waits(let number, let callee):
             if let client = registrations[callee]?.owner {
                 effects.append(.fetch(client, number, from: neighbour))
-            } else if isBehindThis(callee) {
+            } else if isOnConnectedPeer(callee) {
                 effects.append(.passOn(number, to: callee, from: neighbour))
             }
         // Ignore these messages, because a node sends them only to its own sidecars.
@@ -37,7 +43,9 @@ extension TopicTable {
         }
     }
 
-    private func pass(_ route: RoutedCallbackRequest, except sender: Neighbour?, effects: inout [Effect]) {
+    private func forwardCallbackRequest(
+        _ route: RoutedCallbackRequest, except sender: Neighbour?, effects: inout [Effect]
+    ) {
         if let client = registrations[route.callee]?.owner {
             let host = knownHosts?.hosts.values.first { $0.issuerKeyID == route.issuerKeyID }
             let message = ReachabilityMessage.requested(
@@ -57,7 +65,7 @@ extension TopicTable {
     }
 
     /// Returns whether an instance runs on a host or guest that is directly connected to this host.
-    private func isBehindThis(_ instance: InstanceID) -> Bool {
+    private func isOnConnectedPeer(_ instance: InstanceID) -> Bool {
         if let way = ways[instance], guests.links[way] != nil { return true }
         let entry = store?.allEntries.first { $0.announcement.instance == instance }
         return entry.flatMap { host(of: $0.announcement) }.map { linkedHosts[$0] != nil } ?? false
@@ -68,8 +76,8 @@ extension TopicTable {
     }
 
     /// The callees on hosts that aren't connected to this host. Empty in a large domain, where each host has only a few neighbours.
-    package var furtherCallees: [RelayedCallee] {
-        guard !isLarge, !isGuest else { return [] }
+    package var calleesOnUnconnectedHosts: [RelayedCallee] {
+        guard !isLargeDomain, !isGuest else { return [] }
         return (store?.allEntries ?? []).map(\.announcement).filter { announcement in
             guard announcement.topic != store?.hostsTopic, registrations[announcement.instance] == nil,
                 let host = host(of: announcement)
@@ -82,7 +90,7 @@ extension TopicTable {
     }
 
     /// Records the neighbour from which an instance's announcement came, as the route to that instance.
-    mutating func heard(of announcement: Announcement, from neighbour: Neighbour) {
+    mutating func recordRoute(of announcement: Announcement, from neighbour: Neighbour) {
         // When the route table is full, remove the routes of all instances that the store no longer remembers.
         if ways.count >= capacity.instances { ways = ways.filter { store?.memories[$0.key] != nil } }
         if ways.count < capacity.instances { ways[announcement.instance] = neighbour }
@@ -90,18 +98,18 @@ extension TopicTable {
 
     /// Records the relays through which peers reach this host's sidecars if they can't connect directly, and notifies the
     /// sidecars of changes.
-    mutating func relayed(by relays: [Endpoint], _ detours: Detours, effects: inout [Effect]) {
+    mutating func setRelayed(by relays: [Endpoint], _ detours: IndirectRoutes, effects: inout [Effect]) {
         if detours != self.detours {
             self.detours = detours
-            for client in owners { effects.append(.send(client, detours.message)) }
+            for client in registeredClients { effects.append(.send(client, detours.message)) }
         }
         guard relays != self.relays else { return }
         self.relays = relays
-        tellReachable(effects: &effects)
+        sendReachableEndpoints(effects: &effects)
     }
 
     /// The indirect routes by which this host's sidecars call hosts that they can't connect to directly.
-    struct Detours: Equatable, Sendable {
+    struct IndirectRoutes: Equatable, Sendable {
         var endpoints: [Endpoint] = []
         var isOpen = false
 
@@ -109,5 +117,7 @@ extension TopicTable {
     }
 
     /// The client connections of the sidecars that are registered with this node.
-    var owners: [Client] { Set(registrations.values.map(\.owner)).sorted { $0.number < $1.number } }
+    var registeredClients: [Client] {
+        Set(registrations.values.map(\.owner)).sorted { $0.number < $1.number }
+    }
 }

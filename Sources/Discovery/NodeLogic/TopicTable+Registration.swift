@@ -31,8 +31,8 @@ extension TopicTable {
     ) throws(RegistrationRefusal) {
         guard store != nil else { throw .noTrust }
         let own = registrations.first { $0.value.owner == client }
-        let chain = try chain(of: request, known: own?.value.chain, at: now)
-        let tombstone = try check(request, chain, at: now)
+        let chain = try verifiedChain(of: request, known: own?.value.chain, at: now)
+        let tombstone = try validateRegistration(request, chain, at: now)
         let instance = tombstone.instance
         let known = registrations[instance]
         if let own, own.key != instance { throw .otherInstance(own.key) }
@@ -51,7 +51,7 @@ extension TopicTable {
             owner: client, incarnation: tombstone.incarnation, chain: chain, tombstone: request.tombstone,
             topics: topics, directory: request.instanceDirectory)
         departures[instance] = nil
-        if known == nil { tellInstances(effects: &effects) }
+        if known == nil { sendInstanceListToHost(effects: &effects) }
         if known == nil || known?.owner != client {
             effects.append(
                 .instanceCame(
@@ -63,17 +63,17 @@ extension TopicTable {
         if known?.owner != client, !detours.endpoints.isEmpty {
             effects.append(.send(client, detours.message))
         }
-        if known?.owner != client { askToRegister([client], effects: &effects) }
+        if known?.owner != client { requestReregistration([client], effects: &effects) }
         for (announcement, bytes) in stored {
             effects.append(.answers(client, announcement.topic, announcement.staticKey, of: instance))
             relay(announcement, bytes, except: client, effects: &effects)
-            tellNeighbours(of: announcement, except: nil, at: now, effects: &effects)
+            notifyNeighbours(of: announcement, except: nil, at: now, effects: &effects)
         }
     }
 
     /// Verifies and returns the registration's certificate chain. The chain is stored only if the instance has announcements,
     /// because the store retains chains for the announcements signed under them.
-    private mutating func chain(
+    private mutating func verifiedChain(
         of request: NodeRegistration, known: AnnouncementStore.Chain?, at now: Now
     ) throws(RegistrationRefusal) -> AnnouncementStore.Chain {
         do throws(StoreRefusal) {
@@ -110,7 +110,7 @@ extension TopicTable {
     }
 
     /// The checks that must pass before any part of the registration is stored.
-    private func check(
+    private func validateRegistration(
         _ request: NodeRegistration, _ chain: AnnouncementStore.Chain, at now: Now
     ) throws(RegistrationRefusal) -> Tombstone {
         let tombstone: Tombstone
@@ -174,7 +174,7 @@ extension TopicTable {
             return
         }
         registrations[instance] = nil
-        tellInstances(effects: &effects)
+        sendInstanceListToHost(effects: &effects)
         departures[instance] = Departure(
             directory: registration.directory, due: now.monotonic + Limits.instanceReturnDelay)
         guard let tombstone = registration.tombstone else { return }
@@ -201,8 +201,8 @@ extension TopicTable {
             if let memory = store?.memories[instance] {
                 effects.append(.persist(SavedInstanceRecord(instance, memory, at: now).encoded()))
             }
-            tell(burial, effects: &effects)
-            tellNeighbours(of: burial, except: nil, at: now, effects: &effects)
+            sendTombstoneToSubscribers(burial, effects: &effects)
+            notifyNeighbours(of: burial, except: nil, at: now, effects: &effects)
             return true
         } catch {
             effects.append(.log(.warning, "tombstone refused: \(error)"))

@@ -62,7 +62,7 @@ extension TopicTable {
     }
 
     /// Sends a tombstone to every client that subscribes to one of the instance's topics.
-    func tell(_ burial: AnnouncementStore.StoredTombstone, effects: inout [Effect]) {
+    func sendTombstoneToSubscribers(_ burial: AnnouncementStore.StoredTombstone, effects: inout [Effect]) {
         var told: Set<Client> = []
         for topic in burial.topics { told.formUnion(subscribers[topic] ?? []) }
         for client in told { effects.append(.send(client, .tombstone(burial.bytes))) }

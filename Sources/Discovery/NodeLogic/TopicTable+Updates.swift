@@ -25,34 +25,34 @@ extension TopicTable {
     {
         guard host != nil else { return true }
         effects.append(.tell(neighbour, .overlay(.sums(inventory(at: now).sums))))
-        guard updates.isSparing else { return true }
+        guard updates.usesDigests else { return true }
         updates.silent[neighbour] = now.monotonic + Limits.hostSilenceTimeout
         return false
     }
 
     /// Checks a neighbour's first message, and sends it everything if the message shows that it doesn't support update ids.
-    mutating func heardFirst(
+    mutating func checkFirstMessage(
         _ message: NodeMessage, _ neighbour: Neighbour, at now: Now, effects: inout [Effect]
     ) {
         guard updates.silent[neighbour] != nil else { return }
         if case .overlay(.sums) = message { return }
         updates.silent[neighbour] = nil
-        tellEverything(to: neighbour, at: now, effects: &effects)
+        sendFullState(to: neighbour, at: now, effects: &effects)
     }
 
-    mutating func updateDeadline(at now: Now, effects: inout [Effect]) {
+    mutating func handleGossipDeadline(at now: Now, effects: inout [Effect]) {
         for (neighbour, due) in updates.silent where due <= now.monotonic {
             updates.silent[neighbour] = nil
-            tellEverything(to: neighbour, at: now, effects: &effects)
+            sendFullState(to: neighbour, at: now, effects: &effects)
         }
-        act(at: now, effects: &effects) { $0.passTime(to: now.monotonic, effects: &$1) }
+        runGossip(at: now, effects: &effects) { $0.passTime(to: now.monotonic, effects: &$1) }
     }
 
     /// Switches gossip between full updates and digests after the number of hosts has changed.
-    mutating func reviewSize(at now: MonotonicTime) {
+    mutating func updateGossipMode(at now: MonotonicTime) {
         let count = store?.hostAnnouncements.count ?? 0
-        let least = Limits.hostsAllConnected - (updates.isSparing ? Limits.hostsSparedLess : 0)
-        updates.gossip.spare(count > least, at: now)
+        let least = Limits.hostsAllConnected - (updates.usesDigests ? Limits.hostsSparedLess : 0)
+        updates.gossip.setUsesDigests(count > least, at: now)
     }
 
     // MARK: Spreading updates
@@ -66,16 +66,16 @@ extension TopicTable {
         _ id: UpdateID, _ subject: UpdateIndex.Subject, from sender: Neighbour?, at now: Now,
         isRenewal: Bool = false, effects: inout [Effect], isWanted: (Neighbour) -> Bool
     ) {
-        note(id, subject)
-        act(at: now, effects: &effects) { gossip, actions in
-            gossip.learned(
+        indexUpdate(id, subject)
+        runGossip(at: now, effects: &effects) { gossip, actions in
+            gossip.recordNewUpdate(
                 id, from: sender?.number, at: now.monotonic, isRenewal: isRenewal, effects: &actions,
                 wants: { isWanted(Neighbour(number: $0)) })
         }
     }
 
-    private mutating func note(_ id: UpdateID, _ subject: UpdateIndex.Subject) {
-        updates.note(id, subject) {
+    private mutating func indexUpdate(_ id: UpdateID, _ subject: UpdateIndex.Subject) {
+        updates.record(id, subject) {
             (store?.allEntries ?? []).map {
                 ($0.id, .announcement($0.announcement.instance, $0.announcement.topic))
             } + (store?.storedTombstones ?? []).map { ($0.id, .end($0.tombstone.instance)) }
@@ -83,18 +83,18 @@ extension TopicTable {
     }
 
     /// Spreads the stored announcements on topics that have just gained their first listening host.
-    mutating func spreadAgain(_ topics: HostTopics, at now: Now, effects: inout [Effect]) {
+    mutating func spreadNewlyWantedTopics(_ topics: HostTopicFilter, at now: Now, effects: inout [Effect]) {
         let before = updates.listened
         guard !before.isSuperset(of: topics) else { return }
         updates.listened = before.union(topics)
-        guard updates.isSparing else { return }
+        guard updates.usesDigests else { return }
         for entry in store?.allEntries ?? [] where now.monotonic < entry.expires {
             let topic = entry.announcement.topic
             guard topics.contains(topic), !before.contains(topic), topic != store?.hostsTopic else {
                 continue
             }
-            act(at: now, effects: &effects) {
-                $0.tellAgain(entry.id, at: now.monotonic, effects: &$1)
+            runGossip(at: now, effects: &effects) {
+                $0.offerAgain(entry.id, at: now.monotonic, effects: &$1)
             }
         }
     }
@@ -102,108 +102,111 @@ extension TopicTable {
     /// Handles a received update if it is a duplicate.
     ///
     /// - Returns: false if the update is new, and the caller must process it.
-    mutating func isRepeated(
+    mutating func handleIfDuplicate(
         _ bytes: [UInt8], from neighbour: Neighbour, at now: Now, effects: inout [Effect]
     ) -> Bool {
         let id = AnnouncementStore.updateID(of: bytes)
         guard let subject = updates.subject(id) else { return false }
-        repeated(id, from: neighbour, at: now, effects: &effects)
+        reportDuplicate(id, from: neighbour, at: now, effects: &effects)
         if case .announcement(let instance, _) = subject {
-            tellEnd(of: instance, to: neighbour, effects: &effects)
+            sendTombstone(of: instance, to: neighbour, effects: &effects)
         }
         return true
     }
 
-    mutating func repeated(
+    mutating func reportDuplicate(
         _ id: UpdateID, from neighbour: Neighbour, at now: Now, effects: inout [Effect]
     ) {
-        act(at: now, effects: &effects) { $0.repeated(id, from: neighbour.number, effects: &$1) }
+        runGossip(at: now, effects: &effects) { $0.handleDuplicate(id, from: neighbour.number, effects: &$1) }
     }
 
     /// Counts a fault against a neighbour that has sent a forged update. Applies only in large domains.
-    mutating func forged(_ neighbour: Neighbour, at now: Now, effects: inout [Effect]) {
-        guard updates.isSparing else { return }
-        act(at: now, effects: &effects) {
-            $0.refused(from: neighbour.number, at: now.monotonic, effects: &$1)
+    mutating func reportForgery(_ neighbour: Neighbour, at now: Now, effects: inout [Effect]) {
+        guard updates.usesDigests else { return }
+        runGossip(at: now, effects: &effects) {
+            $0.recordForgery(from: neighbour.number, at: now.monotonic, effects: &$1)
         }
     }
 
     /// Sends a terminated instance's tombstone to a neighbour that still announces the instance, if the neighbour supports update ids.
-    mutating func tellEnd(of instance: InstanceID, to neighbour: Neighbour, effects: inout [Effect]) {
-        guard updates.knowsIDs(neighbour), let burial = store?.storedTombstone(of: instance) else { return }
-        tell(neighbour, burial, effects: &effects)
+    mutating func sendTombstone(of instance: InstanceID, to neighbour: Neighbour, effects: inout [Effect]) {
+        guard updates.supportsUpdateIDs(neighbour), let burial = store?.storedTombstone(of: instance) else {
+            return
+        }
+        sendToNeighbour(neighbour, burial, effects: &effects)
     }
 
     // MARK: Gossip messages from neighbours
 
-    mutating func heard(
+    mutating func handleOverlayMessage(
         _ message: OverlayMessage, _ neighbour: Neighbour, at now: Now, effects: inout [Effect]
     ) {
         switch message {
         case .sums(let sums):
-            if updates.knowsIDs(neighbour) {
-                compare(sums, neighbour, at: now, effects: &effects)
+            if updates.supportsUpdateIDs(neighbour) {
+                compareInventories(sums, neighbour, at: now, effects: &effects)
             } else {
-                meet(neighbour, sums, at: now, effects: &effects)
+                addGossipPeer(neighbour, sums, at: now, effects: &effects)
             }
         case .holds(let ids, let parts):
             guard mayCompare(neighbour, at: now, effects: &effects) else { return }
             let (missing, surplus) = inventory(at: now).difference(from: ids, parts: parts)
-            name(surplus, to: neighbour, effects: &effects)
+            offerUpdateIDs(surplus, to: neighbour, effects: &effects)
             for id in missing {
                 guard case .announcement(let instance, _)? = updates.subject(id) else { continue }
-                tellEnd(of: instance, to: neighbour, effects: &effects)
+                sendTombstone(of: instance, to: neighbour, effects: &effects)
             }
-            hear(.have(missing.filter { updates.subject($0) == nil }), neighbour, at: now, effects: &effects)
+            passToGossip(
+                .have(missing.filter { updates.subject($0) == nil }), neighbour, at: now, effects: &effects)
         case .have(let ids):
             // Drop the ids of updates that this node has seen but gossip no longer remembers, so that they aren't treated as missing.
             let open = ids.filter { updates.subject($0) == nil || updates.gossip.isKnown($0) }
-            hear(.have(open), neighbour, at: now, effects: &effects)
+            passToGossip(.have(open), neighbour, at: now, effects: &effects)
         case .want(let ids):
             for _ in ids where neighbours[neighbour]?.asked.take(at: now.monotonic) != true {
-                return act(at: now, effects: &effects) {
-                    $0.flooded(by: neighbour.number, at: now.monotonic, effects: &$1)
+                return runGossip(at: now, effects: &effects) {
+                    $0.recordFlooding(by: neighbour.number, at: now.monotonic, effects: &$1)
                 }
             }
-            hear(message, neighbour, at: now, effects: &effects)
-        case .lack, .slower, .later: hear(message, neighbour, at: now, effects: &effects)
+            passToGossip(message, neighbour, at: now, effects: &effects)
+        case .lack, .slower, .later: passToGossip(message, neighbour, at: now, effects: &effects)
         }
     }
 
-    private mutating func hear(
+    private mutating func passToGossip(
         _ message: OverlayMessage, _ neighbour: Neighbour, at now: Now, effects: inout [Effect]
     ) {
-        act(at: now, effects: &effects) {
-            $0.heard(message, from: neighbour.number, at: now.monotonic, effects: &$1)
+        runGossip(at: now, effects: &effects) {
+            $0.handleMessage(message, from: neighbour.number, at: now.monotonic, effects: &$1)
         }
     }
 
     /// Adds a neighbour to gossip after its first inventory checksums, which show that it supports update ids, and sends it what
     /// it lacks.
-    private mutating func meet(
+    private mutating func addGossipPeer(
         _ neighbour: Neighbour, _ sums: [UInt64], at now: Now, effects: inout [Effect]
     ) {
         let wasTold = updates.silent.removeValue(forKey: neighbour) == nil
         var none: [Gossip.Effect] = []
         // The effects are discarded, because this node has already sent its own checksums.
-        let isTaken = updates.gossip.came(neighbour.number, at: now.monotonic, effects: &none)
+        let isTaken = updates.gossip.addNeighbour(neighbour.number, at: now.monotonic, effects: &none)
         guard !wasTold else { return }
-        guard isTaken else { return tellEverything(to: neighbour, at: now, effects: &effects) }
+        guard isTaken else { return sendFullState(to: neighbour, at: now, effects: &effects) }
         let inventory = inventory(at: now)
         // Send the updates in the neighbour's empty inventory parts directly, so that it needn't request them by id.
         let empty = Set(sums.indices.filter { sums[$0] == 0 })
-        for entry in heldByAll(at: now) where empty.contains(Inventory.part(of: entry.id)) {
-            tell(neighbour, entry, at: now, effects: &effects)
+        for entry in globallyStoredEntries(at: now) where empty.contains(Inventory.part(of: entry.id)) {
+            sendToNeighbour(neighbour, entry, at: now, effects: &effects)
         }
         let others = sums.indices.map { empty.contains($0) ? inventory.sums[$0] : sums[$0] }
         if let answer = inventory.answer(to: others) { effects.append(.tell(neighbour, .overlay(answer))) }
-        name((store?.storedTombstones ?? []).map(\.id), to: neighbour, effects: &effects)
+        offerUpdateIDs((store?.storedTombstones ?? []).map(\.id), to: neighbour, effects: &effects)
     }
 
-    private mutating func compare(
+    private mutating func compareInventories(
         _ sums: [UInt64], _ neighbour: Neighbour, at now: Now, effects: inout [Effect]
     ) {
-        guard updates.isSparing, mayCompare(neighbour, at: now, effects: &effects),
+        guard updates.usesDigests, mayCompare(neighbour, at: now, effects: &effects),
             let answer = inventory(at: now).answer(to: sums)
         else { return }
         effects.append(.tell(neighbour, .overlay(answer)))
@@ -212,13 +215,13 @@ extension TopicTable {
     /// Returns whether the neighbour is within its rate limit for inventory comparisons, each of which scans all stored updates.
     private mutating func mayCompare(_ neighbour: Neighbour, at now: Now, effects: inout [Effect]) -> Bool {
         if neighbours[neighbour]?.compared.take(at: now.monotonic) == true { return true }
-        act(at: now, effects: &effects) {
-            $0.flooded(by: neighbour.number, at: now.monotonic, effects: &$1)
+        runGossip(at: now, effects: &effects) {
+            $0.recordFlooding(by: neighbour.number, at: now.monotonic, effects: &$1)
         }
         return false
     }
 
-    private func name(_ ids: [UpdateID], to neighbour: Neighbour, effects: inout [Effect]) {
+    private func offerUpdateIDs(_ ids: [UpdateID], to neighbour: Neighbour, effects: inout [Effect]) {
         for start in stride(from: 0, to: ids.count, by: Limits.gossipIDsInMessage) {
             let some = ids[start..<min(start + Limits.gossipIDsInMessage, ids.count)]
             effects.append(.tell(neighbour, .overlay(.have(Array(some)))))
@@ -227,7 +230,7 @@ extension TopicTable {
 
     // MARK: Inventory of stored updates
 
-    private func heldByAll(at now: Now) -> [AnnouncementStore.Entry] {
+    private func globallyStoredEntries(at now: Now) -> [AnnouncementStore.Entry] {
         (store?.allEntries ?? []).filter { entry in
             let topic = entry.announcement.topic
             return now.monotonic < entry.expires
@@ -235,11 +238,13 @@ extension TopicTable {
         }
     }
 
-    private func inventory(at now: Now) -> Inventory { Inventory(heldByAll(at: now).lazy.map(\.id)) }
+    private func inventory(at now: Now) -> Inventory {
+        Inventory(globallyStoredEntries(at: now).lazy.map(\.id))
+    }
 
     // MARK: Applying gossip effects
 
-    mutating func act(
+    mutating func runGossip(
         at now: Now, effects: inout [Effect], _ body: (inout Gossip, inout [Gossip.Effect]) -> Void
     ) {
         var actions: [Gossip.Effect] = []
@@ -254,7 +259,7 @@ extension TopicTable {
             case .say(let message, let link):
                 effects.append(.tell(Neighbour(number: link), .overlay(message)))
             case .compare(let link):
-                updates.listened = listenedByAll(at: now.monotonic)
+                updates.listened = topicsOfAllHosts(at: now.monotonic)
                 effects.append(.tell(Neighbour(number: link), .overlay(.sums(inventory(at: now).sums))))
             case .replace(let link, let fault):
                 effects.append(.replace(Neighbour(number: link), because: fault.rawValue))
@@ -272,14 +277,14 @@ extension TopicTable {
         switch updates.subject(id) {
         case .announcement(let instance, let topic)?:
             if let entry = store?.entry(instance, on: topic), now.monotonic < entry.expires {
-                tell(neighbour, entry, at: now, effects: &effects)
+                sendToNeighbour(neighbour, entry, at: now, effects: &effects)
                 return entry.id == id
             }
-            tellEnd(of: instance, to: neighbour, effects: &effects)
+            sendTombstone(of: instance, to: neighbour, effects: &effects)
             return false
         case .end(let instance)?:
             guard let burial = store?.storedTombstone(of: instance) else { return false }
-            tell(neighbour, burial, effects: &effects)
+            sendToNeighbour(neighbour, burial, effects: &effects)
             return burial.id == id
         case nil: return false
         }

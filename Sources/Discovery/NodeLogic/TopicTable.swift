@@ -93,7 +93,7 @@ package struct TopicTable: Sendable {
         /// Close a guest's connection, after giving the guest time to read the messages sent to it.
         case dismiss(Neighbour, because: String)
         /// Announce this host again, with these as the topics that it listens to.
-        case listen(HostTopics)
+        case listen(HostTopicFilter)
         /// Probe whether the named host accepts a connection at any of these endpoints.
         case seek(String, [Endpoint])
         /// Announce this host again, with these packed announcement ids of the hosts that it can't reach.
@@ -179,7 +179,7 @@ package struct TopicTable: Sendable {
     var guests = Guests()
     /// Whether this node runs in a guest container rather than on a host.
     var isGuest: Bool = false
-    var listening = Listening()
+    var listening = TopicSubscriptions()
     var updates = UpdateIndex()
     /// The state of signed policy distribution; nil until the trust domain is known.
     var policy: PolicyExchange<PolicyPeer>?
@@ -193,11 +193,11 @@ package struct TopicTable: Sendable {
     var linkedHosts: [String: Int] = [:]
     /// The hosts that are considered down until they reconnect or publish a new announcement.
     var lostHosts: Set<String> = []
-    var absences = Absences()
+    var absences = FailureDetection()
     var reachableEndpoints: [Endpoint] = []
-    var zones = Zones()
+    var zones = ZoneSources()
     var relays: [Endpoint] = []
-    var detours = Detours()
+    var detours = IndirectRoutes()
     /// The route to each instance: the neighbour from which its latest announcement came.
     var ways: [InstanceID: Neighbour] = [:]
     var passedCalls = RecentCallbackIDs()
@@ -217,41 +217,44 @@ package struct TopicTable: Sendable {
             handle(message, from: client, at: now, effects: &effects)
         case .disconnected(let client):
             disconnected(client)
-            reviewTopics(at: now.monotonic, effects: &effects)
+            updateAnnouncedTopics(at: now.monotonic, effects: &effects)
             policyPeerLeft(.client(client), at: now.monotonic, effects: &effects)
         case .processEnded(let client): processEnded(client, at: now, effects: &effects)
-        case .trust(let bundle, let discoveryKey): trust(bundle, discoveryKey, at: now, effects: &effects)
+        case .trust(let bundle, let discoveryKey):
+            updateTrust(bundle, discoveryKey, at: now, effects: &effects)
         case .saved(let memories): store?.restore(memories, at: now)
-        case .savedPolicy(let bytes): savedPolicy(bytes, effects: &effects)
+        case .savedPolicy(let bytes): restorePolicy(bytes, effects: &effects)
         case .neighbourCame(let neighbour, let host):
-            neighbourCame(neighbour, host, at: now, effects: &effects)
+            handleNeighbourConnect(neighbour, host, at: now, effects: &effects)
         case .neighbourSaid(let neighbour, let message):
-            neighbourSaid(message, neighbour, at: now, effects: &effects)
-        case .guestCame(let link, let issuer): guestCame(link, issuer, at: now, effects: &effects)
+            handleNeighbourMessage(message, neighbour, at: now, effects: &effects)
+        case .guestCame(let link, let issuer): handleGuestConnect(link, issuer, at: now, effects: &effects)
         case .neighbourLeft(let neighbour):
             if let state = neighbours.removeValue(forKey: neighbour) {
-                guests.strand(state.guests.values, at: now.monotonic)
-                if state.hasAccepted { hostLeft(effects: &effects) }
+                guests.markStranded(state.guests.values, at: now.monotonic)
+                if state.hasAccepted { handleHostDisconnect(effects: &effects) }
             }
             sentChains[neighbour] = nil
-            guestLeft(neighbour, at: now.monotonic)
-            updates.left(neighbour)
-            reviewTopics(at: now.monotonic, effects: &effects)
+            handleGuestDisconnect(neighbour, at: now.monotonic)
+            updates.removeNeighbour(neighbour)
+            updateAnnouncedTopics(at: now.monotonic, effects: &effects)
             policyPeerLeft(.neighbour(neighbour), at: now.monotonic, effects: &effects)
         case .announceHost(let bytes, let chain): announceHost(bytes, chain, at: now, effects: &effects)
-        case .discovered(let lanAnnouncement): discovered(lanAnnouncement, at: now, effects: &effects)
+        case .discovered(let lanAnnouncement):
+            handleLANAnnouncement(lanAnnouncement, at: now, effects: &effects)
         case .hostIsLinked(let name, let keyID, let isLinked):
-            hostIsLinked(name, issuerKeyID: keyID, isLinked, at: now, effects: &effects)
+            updateHostConnection(name, issuerKeyID: keyID, isLinked, at: now, effects: &effects)
         case .hostClock(let name, let keyID, let time):
             knownHosts?.recordClock(time, of: name, issuerKeyID: keyID, at: now.wall)
-        case .hostIsSilent(let name): isSilent(name, at: now, effects: &effects)
-        case .savedHosts(let bytes): savedHosts(bytes)
-        case .reachable(let endpoints): reachable(at: endpoints, now.monotonic, effects: &effects)
+        case .hostIsSilent(let name): reportHostMissing(name, at: now, effects: &effects)
+        case .savedHosts(let bytes): restoreHosts(bytes)
+        case .reachable(let endpoints): setReachable(at: endpoints, now.monotonic, effects: &effects)
         case .relays(let relays, let detours, let isOpen):
-            relayed(by: relays, Detours(endpoints: detours, isOpen: isOpen), effects: &effects)
-        case .zone(let zone): change(Zones(configured: zone, labelled: zones.labelled), effects: &effects)
+            setRelayed(by: relays, IndirectRoutes(endpoints: detours, isOpen: isOpen), effects: &effects)
+        case .zone(let zone):
+            updateZones(ZoneSources(configured: zone, labelled: zones.labelled), effects: &effects)
         case .savedZone(let zone): zones.labelled = zone
-        case .deadline: deadline(at: now, effects: &effects)
+        case .deadline: handleDeadlines(at: now, effects: &effects)
         }
     }
 
@@ -270,10 +273,10 @@ package struct TopicTable: Sendable {
         case .withdraw(let tombstone): withdraw(tombstone, from: client, at: now, effects: &effects)
         case .subscribe(let topic):
             subscribe(client, to: topic, effects: &effects)
-            reviewTopics(at: now.monotonic, effects: &effects)
+            updateAnnouncedTopics(at: now.monotonic, effects: &effects)
         case .unsubscribe(let topic):
             unsubscribe(client, from: topic)
-            reviewTopics(at: now.monotonic, effects: &effects)
+            updateAnnouncedTopics(at: now.monotonic, effects: &effects)
         case .certificateRequest(let hash):
             if let chain = store?.chain(hash) {
                 effects.append(.send(client, chain.message))
@@ -296,13 +299,13 @@ package struct TopicTable: Sendable {
             }
         case .guests(let keyID): effects.append(.send(client, .guest(guestPage(after: keyID, at: now))))
         case .hosts: effects.append(.send(client, .hosts(hosts(at: now))))
-        case .call(let route): call(route, from: client, effects: &effects)
+        case .call(let route): requestCallback(route, from: client, effects: &effects)
         case .zone(let zone):
             if isOperator(client, "set this host's zone", effects: &effects) {
-                change(Zones(configured: zones.configured, labelled: zone), effects: &effects)
+                updateZones(ZoneSources(configured: zones.configured, labelled: zone), effects: &effects)
             }
         case .status: effects.append(.send(client, .status(status)))
-        case .policy(let message): policyMessage(message, from: client, at: now, effects: &effects)
+        case .policy(let message): handlePolicyMessage(message, from: client, at: now, effects: &effects)
         case .unknown: break
         }
     }
@@ -336,7 +339,7 @@ package struct TopicTable: Sendable {
     var sortedNeighbours: [Neighbour] { neighbours.keys.sorted { $0.number < $1.number } }
 
     /// Returns all records that the next node process needs, as a compacted replacement for the incrementally appended ones.
-    package func savedMemories(at now: Now) -> [UInt8] {
+    package func encodedInstanceRecords(at now: Now) -> [UInt8] {
         (store?.memories ?? [:]).flatMap { instance, memory in
             memory.tombstone == nil ? [] : SavedInstanceRecord(instance, memory, at: now).encoded()
         }
@@ -351,14 +354,14 @@ package struct TopicTable: Sendable {
         ].compactMap { $0 }.min()
     }
 
-    private mutating func deadline(at now: Now, effects: inout [Effect]) {
-        policyDeadline(at: now.monotonic, effects: &effects)
-        listeningDeadline(at: now.monotonic, effects: &effects)
-        updateDeadline(at: now, effects: &effects)
-        absenceDeadline(at: now.monotonic, effects: &effects)
-        guestDeadline(at: now, effects: &effects)
+    private mutating func handleDeadlines(at now: Now, effects: inout [Effect]) {
+        handlePolicyDeadline(at: now.monotonic, effects: &effects)
+        handleTopicDeadlines(at: now.monotonic, effects: &effects)
+        handleGossipDeadline(at: now, effects: &effects)
+        probeAbsentHosts(at: now.monotonic, effects: &effects)
+        publishDueGuestTombstones(at: now, effects: &effects)
         store?.removeExpiredAnnouncements(at: now.monotonic)
-        reviewSize(at: now.monotonic)
+        updateGossipMode(at: now.monotonic)
         if now.monotonic >= nextForgetting ?? now.monotonic {
             store?.removeExpiredRecords(at: now)
             nextForgetting =
@@ -370,13 +373,13 @@ package struct TopicTable: Sendable {
         }
     }
 
-    private mutating func trust(
+    private mutating func updateTrust(
         _ bundle: TrustBundle, _ discoveryKey: DiscoveryKey, at now: Now, effects: inout [Effect]
     ) {
         if store != nil { effects.append(.log(.notice, "the trust bundle has changed")) }
         // Forget the seen update ids, because updates that were rejected may be valid under the new bundle.
         updates.forgetSubjects()
-        policyTrust(bundle)
+        updatePolicyTrust(bundle)
         if store?.updateTrustBundle(bundle, discoveryKey, at: now) == true { return }
         store = AnnouncementStore(
             bundle: bundle, discoveryKey: discoveryKey, capacity: capacity,

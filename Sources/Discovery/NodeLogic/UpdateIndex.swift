@@ -13,20 +13,22 @@ struct UpdateIndex: Sendable {
     /// The gossip state. While the domain is large, it sends only update ids on some links.
     var gossip = Gossip(isSparing: false, hurries: true)
     /// The union of all hosts' topics, as far as this node knows. In a large domain, every host stores the announcements on them.
-    var listened = HostTopics()
+    var listened = HostTopicFilter()
     /// The subject of each seen update. Superseded updates are included, so that they are recognized if they arrive again.
     private var subjects: [UpdateID: Subject] = [:]
     /// The neighbours that haven't sent anything yet, each with the deadline after which it is assumed not to support update ids.
     var silent: [TopicTable.Neighbour: MonotonicTime] = [:]
 
     /// Whether gossip saves traffic by sending only update ids to some neighbours.
-    var isSparing: Bool { gossip.isSparing }
+    var usesDigests: Bool { gossip.isSparing }
 
-    func knowsIDs(_ neighbour: TopicTable.Neighbour) -> Bool { gossip.knows(neighbour.number) }
+    func supportsUpdateIDs(_ neighbour: TopicTable.Neighbour) -> Bool {
+        gossip.hasNeighbour(neighbour.number)
+    }
 
-    mutating func left(_ neighbour: TopicTable.Neighbour) {
+    mutating func removeNeighbour(_ neighbour: TopicTable.Neighbour) {
         silent[neighbour] = nil
-        gossip.left(neighbour.number)
+        gossip.removeNeighbour(neighbour.number)
     }
 
     func subject(_ id: UpdateID) -> Subject? { subjects[id] }
@@ -34,7 +36,7 @@ struct UpdateIndex: Sendable {
     /// Records the subject of an update.
     ///
     /// - Parameter held: returns the currently stored updates. When the index is full, all other entries are discarded.
-    mutating func note(_ id: UpdateID, _ subject: Subject, held: () -> [(UpdateID, Subject)]) {
+    mutating func record(_ id: UpdateID, _ subject: Subject, held: () -> [(UpdateID, Subject)]) {
         if subjects.count >= Limits.updateSubjectsMaximum {
             subjects = Dictionary(held(), uniquingKeysWith: { first, _ in first })
         }

@@ -3,16 +3,16 @@
 import Primitives
 
 extension Gossip {
-    package mutating func heard(
+    package mutating func handleMessage(
         _ message: OverlayMessage, from link: Link, at now: MonotonicTime, effects: inout [Effect]
     ) {
         guard let position = position(of: link) else { return }
-        noteWord(position, at: now, effects: &effects)
+        countControlMessage(position, at: now, effects: &effects)
         switch message {
-        case .have(let ids): for id in ids { has(id, position, at: now, effects: &effects) }
+        case .have(let ids): for id in ids { recordOffer(id, position, at: now, effects: &effects) }
         case .want(let ids):
             // Push future updates to a neighbour that has requested some, unless the limit on pushed neighbours is reached.
-            if peers[position]?.isPushedTo == false, pushes < Limits.gossipPushesMaximum {
+            if peers[position]?.isPushedTo == false, pushedNeighbourCount < Limits.gossipPushesMaximum {
                 peers[position]?.isPushedTo = true
             }
             for id in ids {
@@ -24,7 +24,7 @@ extension Gossip {
                 gaps[index].asked = nil
                 gaps[index].holders &= ~(1 << UInt64(position))
                 gaps[index].due = now
-                lacked(position, at: now, effects: &effects)
+                recordUnservedRequest(position, at: now, effects: &effects)
             }
         case .slower: if isSparing { peers[position]?.isPushedTo = false }
         case .later: break
@@ -34,7 +34,7 @@ extension Gossip {
     }
 
     /// Records that a neighbour has an update, and tracks the update as missing if this node lacks it.
-    private mutating func has(
+    private mutating func recordOffer(
         _ id: UpdateID, _ position: Int, at now: MonotonicTime, effects: inout [Effect]
     ) {
         let bit: UInt64 = 1 << UInt64(position)
@@ -52,13 +52,13 @@ extension Gossip {
         } else if gaps.count < Limits.gossipGapsMaximum,
             gaps.reduce(0, { $0 + ($1.holders == bit ? 1 : 0) }) < Limits.gossipGapsOfOneMaximum
         {
-            gaps.append(Gap(id: id, holders: bit, asked: nil, due: now + Limits.gossipGapDuration))
+            gaps.append(MissingUpdate(id: id, holders: bit, asked: nil, due: now + Limits.gossipGapDuration))
         }
     }
 
     package mutating func passTime(to now: MonotonicTime, effects: inout [Effect]) {
-        if let due = digestDue, due <= now { tellDigests(effects: &effects) }
-        if gaps.contains(where: { $0.due <= now }) { askForGaps(at: now, effects: &effects) }
+        if let due = digestDue, due <= now { sendDigests(effects: &effects) }
+        if gaps.contains(where: { $0.due <= now }) { requestMissingUpdates(at: now, effects: &effects) }
         if let due = comparisonDue, due <= now {
             let there = peers.compactMap { $0?.link }
             comparisons += 1
@@ -67,7 +67,7 @@ extension Gossip {
         }
     }
 
-    private mutating func tellDigests(effects: inout [Effect]) {
+    private mutating func sendDigests(effects: inout [Effect]) {
         digestDue = nil
         defer { untold = 0 }
         let newest = (0..<untold).map { (nextPlace - 1 - $0 + capacity) % capacity }
@@ -87,7 +87,7 @@ extension Gossip {
     }
 
     /// Requests the missing updates that haven't been pushed, from one neighbour after another.
-    private mutating func askForGaps(at now: MonotonicTime, effects: inout [Effect]) {
+    private mutating func requestMissingUpdates(at now: MonotonicTime, effects: inout [Effect]) {
         var questions: [(position: Int, ids: [UpdateID])] = []
         var silent: UInt64 = 0
         for index in gaps.indices where gaps[index].due <= now {
@@ -107,7 +107,7 @@ extension Gossip {
         }
         gaps.removeAll { $0.holders == 0 }
         for index in peers.indices where silent >> UInt64(index) & 1 == 1 {
-            fault(.withholds, at: index, now, effects: &effects)
+            recordFault(.withholds, at: index, now, effects: &effects)
         }
         for question in questions {
             guard let link = peers[question.position]?.link else { continue }
@@ -128,27 +128,28 @@ extension Gossip {
     // MARK: Neighbour faults
 
     /// Counts a fault against a neighbour that has sent a forged update.
-    package mutating func refused(from link: Link, at now: MonotonicTime, effects: inout [Effect]) {
+    package mutating func recordForgery(from link: Link, at now: MonotonicTime, effects: inout [Effect]) {
         guard let position = position(of: link) else { return }
-        fault(.junk, at: position, now, effects: &effects)
+        recordFault(.junk, at: position, now, effects: &effects)
     }
 
     /// Counts a fault against a neighbour that has exceeded a request rate limit.
-    package mutating func flooded(by link: Link, at now: MonotonicTime, effects: inout [Effect]) {
+    package mutating func recordFlooding(by link: Link, at now: MonotonicTime, effects: inout [Effect]) {
         guard let position = position(of: link) else { return }
-        fault(.floods, at: position, now, effects: &effects)
+        recordFault(.floods, at: position, now, effects: &effects)
     }
 
     /// Counts a request that a neighbour couldn't serve. A few are normal, since the update may just have been superseded.
-    private mutating func lacked(_ index: Int, at now: MonotonicTime, effects: inout [Effect]) {
+    private mutating func recordUnservedRequest(_ index: Int, at now: MonotonicTime, effects: inout [Effect])
+    {
         peers[index]?.lacks += 1
         guard let lacks = peers[index]?.lacks, lacks >= Limits.gossipLacksMaximum else { return }
         peers[index]?.lacks = 0
-        fault(.withholds, at: index, now, effects: &effects)
+        recordFault(.withholds, at: index, now, effects: &effects)
     }
 
     /// Counts a control message. An honest neighbour sends only a few per second.
-    private mutating func noteWord(_ index: Int, at now: MonotonicTime, effects: inout [Effect]) {
+    private mutating func countControlMessage(_ index: Int, at now: MonotonicTime, effects: inout [Effect]) {
         let second = UInt32(truncatingIfNeeded: now.nanoseconds / 1_000_000_000)
         if peers[index]?.wordsSince != second {
             peers[index]?.wordsSince = second
@@ -156,11 +157,11 @@ extension Gossip {
         }
         peers[index]?.words += 1
         if peers[index]?.words == Limits.gossipWordsPerSecond {
-            fault(.floods, at: index, now, effects: &effects)
+            recordFault(.floods, at: index, now, effects: &effects)
         }
     }
 
-    private mutating func fault(
+    private mutating func recordFault(
         _ fault: Fault, at index: Int, _ now: MonotonicTime, effects: inout [Effect]
     ) {
         guard let peer = peers[index] else { return }

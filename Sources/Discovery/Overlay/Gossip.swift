@@ -62,7 +62,7 @@ package struct Gossip: Sendable {
     }
 
     /// An update that a neighbour has and this node lacks.
-    struct Gap: Sendable {
+    struct MissingUpdate: Sendable {
         let id: UpdateID
         var holders: UInt64
         /// The index of the neighbour to which the outstanding request was sent, if any.
@@ -79,7 +79,7 @@ package struct Gossip: Sendable {
     /// How many of the newest updates haven't been in a digest yet.
     var untold = 0
     var digestDue: MonotonicTime?
-    var gaps: [Gap] = []
+    var gaps: [MissingUpdate] = []
     var comparisonDue: MonotonicTime?
     var comparisons = 0
     var nextGraft = MonotonicTime(nanoseconds: 0)
@@ -101,7 +101,7 @@ package struct Gossip: Sendable {
     }
 
     /// Enables digests when the domain has become large, or disables them when it has become small.
-    package mutating func spare(_ isSparing: Bool, at now: MonotonicTime) {
+    package mutating func setUsesDigests(_ isSparing: Bool, at now: MonotonicTime) {
         guard isSparing != self.isSparing else { return }
         self.isSparing = isSparing
         // Push to only the first few neighbours. A neighbour for which digests are too slow will request pushes.
@@ -109,7 +109,7 @@ package struct Gossip: Sendable {
             peers[index]?.isPushedTo = !isSparing || index < Limits.gossipPushesMaximum
         }
         let first = peers.lazy.compactMap { $0?.link }.first
-        comparisonDue = isSparing ? first.map { now + comparisonDuration($0) } : nil
+        comparisonDue = isSparing ? first.map { now + firstComparisonDelay($0) } : nil
     }
 
     package var nextDeadline: MonotonicTime? {
@@ -121,9 +121,9 @@ package struct Gossip: Sendable {
     // MARK: Neighbours
 
     /// Adds a neighbour. Returns false if there are too many, in which case the caller sends it every update.
-    package mutating func came(_ link: Link, at now: MonotonicTime, effects: inout [Effect]) -> Bool {
+    package mutating func addNeighbour(_ link: Link, at now: MonotonicTime, effects: inout [Effect]) -> Bool {
         guard position(of: link) == nil else { return true }
-        let isPushedTo = !isSparing || pushes < Limits.gossipPushesMaximum
+        let isPushedTo = !isSparing || pushedNeighbourCount < Limits.gossipPushesMaximum
         let peer = Peer(link: link, isPushedTo: isPushedTo)
         if let free = peers.firstIndex(where: { $0 == nil }) {
             peers[free] = peer
@@ -132,11 +132,11 @@ package struct Gossip: Sendable {
             peers.append(peer)
         }
         effects.append(.compare(with: link))
-        if isSparing, comparisonDue == nil { comparisonDue = now + comparisonDuration(link) }
+        if isSparing, comparisonDue == nil { comparisonDue = now + firstComparisonDelay(link) }
         return true
     }
 
-    package mutating func left(_ link: Link) {
+    package mutating func removeNeighbour(_ link: Link) {
         guard let position = position(of: link) else { return }
         peers[position] = nil
         let others = ~(UInt64(1) << UInt64(position))
@@ -151,14 +151,14 @@ package struct Gossip: Sendable {
         }
     }
 
-    package func knows(_ link: Link) -> Bool { position(of: link) != nil }
+    package func hasNeighbour(_ link: Link) -> Bool { position(of: link) != nil }
 
     func position(of link: Link) -> Int? { peers.firstIndex { $0?.link == link } }
 
-    var pushes: Int { peers.reduce(0) { $0 + ($1?.isPushedTo == true ? 1 : 0) } }
+    var pushedNeighbourCount: Int { peers.reduce(0) { $0 + ($1?.isPushedTo == true ? 1 : 0) } }
 
     /// Returns the delay before a link's first inventory comparison. It varies by link, to stagger links that came up together.
-    func comparisonDuration(_ link: Link) -> MonotonicTime.Duration {
+    func firstComparisonDelay(_ link: Link) -> MonotonicTime.Duration {
         let half = Limits.gossipComparisonDuration.nanoseconds / 2
         return MonotonicTime.Duration(nanoseconds: half + (link &* 0x9E37_79B9_7F4A_7C15) % half * 2)
     }
@@ -173,7 +173,7 @@ package struct Gossip: Sendable {
     ///   - sender: the neighbour that sent the update; nil if it originated at this node.
     ///   - isRenewal: whether the update only renews known data, so that its digest can wait.
     ///   - wants: returns whether a given neighbour is interested in the update.
-    package mutating func learned(
+    package mutating func recordNewUpdate(
         _ id: UpdateID, from sender: Link?, at now: MonotonicTime, isRenewal: Bool = false,
         effects: inout [Effect],
         wants: (Link) -> Bool = { _ in true }
@@ -184,13 +184,13 @@ package struct Gossip: Sendable {
         if let gap = gaps.firstIndex(where: { $0.id == id }) {
             knownBy = gaps[gap].holders
             // Cancel one of the sender's faults, but only if the update was requested from it.
-            if let asked = gaps[gap].asked, asked == origin { peers[asked]?.pardon() }
+            if let asked = gaps[gap].asked, asked == origin { peers[asked]?.cancelOneFault() }
             gaps.remove(at: gap)
         }
         if let origin {
             knownBy |= 1 << UInt64(origin)
             // Push to the sender too, so that tree links carry updates in both directions and the tree has no dead ends.
-            if isSparing, pushes < Limits.gossipPushesMaximum + Limits.gossipPushesReturned {
+            if isSparing, pushedNeighbourCount < Limits.gossipPushesMaximum + Limits.gossipPushesReturned {
                 peers[origin]?.isPushedTo = true
             }
         }
@@ -207,7 +207,7 @@ package struct Gossip: Sendable {
                 isLeft = true
             }
         }
-        keep(id, GossipUpdate(knownBy: knownBy, copies: sender == nil ? .max : 1, learned: now))
+        remember(id, GossipUpdate(knownBy: knownBy, copies: sender == nil ? .max : 1, learned: now))
         if isLeft || untold > 0 { untold = min(untold + 1, ids.count) }
         guard isLeft else { return }
         let due = now + (isRenewal ? Limits.gossipRenewalDigestDuration : Limits.gossipDigestDuration)
@@ -215,16 +215,16 @@ package struct Gossip: Sendable {
     }
 
     /// Offers an update again, for neighbours that weren't interested before.
-    package mutating func tellAgain(_ id: UpdateID, at now: MonotonicTime, effects: inout [Effect]) {
+    package mutating func offerAgain(_ id: UpdateID, at now: MonotonicTime, effects: inout [Effect]) {
         if let index = ids.firstIndex(of: id) {
             // Clear the update's ring buffer entry, so that it counts as new. The entry stays blank until a later update reuses it.
             ids[index] = 0
             updates[index] = GossipUpdate(knownBy: .max, copies: .max, learned: now)
         }
-        learned(id, from: nil, at: now, effects: &effects)
+        recordNewUpdate(id, from: nil, at: now, effects: &effects)
     }
 
-    private mutating func keep(_ id: UpdateID, _ item: GossipUpdate) {
+    private mutating func remember(_ id: UpdateID, _ item: GossipUpdate) {
         if ids.count < capacity {
             ids.append(id)
             updates.append(item)
@@ -236,14 +236,14 @@ package struct Gossip: Sendable {
     }
 
     /// Handles an update that has arrived again from another neighbour, or is older than the known one.
-    package mutating func repeated(_ id: UpdateID, from sender: Link, effects: inout [Effect]) {
+    package mutating func handleDuplicate(_ id: UpdateID, from sender: Link, effects: inout [Effect]) {
         guard let position = position(of: sender) else { return }
         guard let index = ids.firstIndex(of: id) else {
             // The requested update is obsolete, so no other neighbour needs to be asked.
             guard let gap = gaps.firstIndex(where: { $0.id == id }) else { return }
-            if gaps[gap].asked == position { peers[position]?.pardon() }
+            if gaps[gap].asked == position { peers[position]?.cancelOneFault() }
             let knownBy = gaps.remove(at: gap).holders
-            return keep(
+            return remember(
                 id, GossipUpdate(knownBy: knownBy, copies: .max, learned: MonotonicTime(nanoseconds: 0)))
         }
         updates[index].knownBy |= 1 << UInt64(position)
@@ -256,5 +256,5 @@ package struct Gossip: Sendable {
 }
 
 extension Gossip.Peer {
-    mutating func pardon() { faults = max(0, faults - 1) }
+    mutating func cancelOneFault() { faults = max(0, faults - 1) }
 }

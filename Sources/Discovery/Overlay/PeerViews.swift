@@ -19,7 +19,7 @@ package struct PeerViews: Sendable {
     /// A node, identified by any stable number.
     package typealias Peer = UInt64
 
-    private struct Refusal: Sendable {
+    private struct Exclusion: Sendable {
         let peer: Peer
         let until: MonotonicTime
     }
@@ -30,7 +30,7 @@ package struct PeerViews: Sendable {
     package private(set) var desired: [Peer] = []
     private var candidates: [Peer] = []
     private var lost: [Peer] = []
-    private var refused: [Refusal] = []
+    private var refused: [Exclusion] = []
     private var chance: UInt64
     private var nextParting = MonotonicTime(nanoseconds: 0)
     private var nextCheck: MonotonicTime?
@@ -50,7 +50,7 @@ package struct PeerViews: Sendable {
         self.links = links
     }
 
-    /// The time at which `review` should be called again if no other event occurs.
+    /// The time at which `rebalanceLinks` should be called again if no other event occurs.
     package var nextDeadline: MonotonicTime? {
         linked.count > links.upperBound && linked.contains(where: desired.contains)
             ? .earlier(nextParting, nextCheck) : nextCheck
@@ -59,17 +59,17 @@ package struct PeerViews: Sendable {
     // MARK: Peer events
 
     /// Records that a node exists, as reported by itself or by another.
-    package mutating func heard(of peer: Peer) {
+    package mutating func addCandidate(of peer: Peer) {
         guard !candidates.contains(peer) else { return }
         if let index = lost.firstIndex(of: peer) { lost.remove(at: index) }
         if candidates.count < capacity {
             candidates.append(peer)
         } else {
-            candidates[draw(capacity)] = peer
+            candidates[randomIndex(capacity)] = peer
         }
     }
 
-    package mutating func came(_ peer: Peer) {
+    package mutating func linkEstablished(_ peer: Peer) {
         if !linked.contains(peer) { linked.append(peer) }
         if let index = lost.firstIndex(of: peer) { lost.remove(at: index) }
     }
@@ -77,22 +77,26 @@ package struct PeerViews: Sendable {
     /// Records that a link has closed, or couldn't be established.
     ///
     /// - Parameter isLost: whether the peer may return, and should be retried later.
-    package mutating func left(_ peer: Peer, isLost: Bool) {
+    package mutating func linkClosed(_ peer: Peer, isLost: Bool) {
         linked.removeAll { $0 == peer }
         desired.removeAll { $0 == peer }
         guard isLost else { return }
         candidates.removeAll { $0 == peer }
         guard !lost.contains(peer) else { return }
-        if lost.count < Limits.overlayLostMaximum { lost.append(peer) } else { lost[draw(lost.count)] = peer }
+        if lost.count < Limits.overlayLostMaximum {
+            lost.append(peer)
+        } else {
+            lost[randomIndex(lost.count)] = peer
+        }
     }
 
     /// Adopts an existing link as one that this node wants.
-    package mutating func keep(_ peer: Peer) {
+    package mutating func markDesired(_ peer: Peer) {
         if !desired.contains(peer) { desired.append(peer) }
     }
 
     /// Avoids a peer for a while, because it has faults or doesn't answer.
-    package mutating func refuse(
+    package mutating func exclude(
         _ peer: Peer, for duration: MonotonicTime.Duration = Limits.overlayRefusalDuration,
         at now: MonotonicTime
     ) {
@@ -100,50 +104,51 @@ package struct PeerViews: Sendable {
         candidates.removeAll { $0 == peer }
         lost.removeAll { $0 == peer }
         if refused.count >= Limits.overlayRefusedMaximum { refused.removeFirst() }
-        refused.append(Refusal(peer: peer, until: now + duration))
+        refused.append(Exclusion(peer: peer, until: now + duration))
     }
 
-    package func isRefused(_ peer: Peer, at now: MonotonicTime) -> Bool {
+    package func isExcluded(_ peer: Peer, at now: MonotonicTime) -> Bool {
         refused.contains { $0.peer == peer && now < $0.until }
     }
 
     // MARK: Choosing peers
 
     /// Returns the peers to connect to, and the peers to disconnect from.
-    package mutating func review(at now: MonotonicTime) -> (dial: [Peer], part: [Peer]) {
+    package mutating func rebalanceLinks(at now: MonotonicTime) -> (dial: [Peer], part: [Peer]) {
         var dial: [Peer] = []
         let count = linked.count + desired.reduce(0) { $0 + (linked.contains($1) ? 0 : 1) }
         if count < links.lowerBound {
             var free = candidates.filter {
-                !linked.contains($0) && !desired.contains($0) && !isRefused($0, at: now)
+                !linked.contains($0) && !desired.contains($0) && !isExcluded($0, at: now)
             }
             while count + dial.count < links.lowerBound, !free.isEmpty {
-                dial.append(free.remove(at: draw(free.count)))
+                dial.append(free.remove(at: randomIndex(free.count)))
             }
         }
         if now >= nextCheck ?? now {
             // Jitter, so that nodes that started together don't all check at once.
             let duration = Limits.overlayLostDuration.nanoseconds
-            nextCheck = now + MonotonicTime.Duration(nanoseconds: duration / 2 + UInt64(draw(Int(duration))))
-            let free = lost.filter { !isRefused($0, at: now) && !desired.contains($0) && !dial.contains($0) }
-            if !free.isEmpty { dial.append(free[draw(free.count)]) }
+            nextCheck =
+                now + MonotonicTime.Duration(nanoseconds: duration / 2 + UInt64(randomIndex(Int(duration))))
+            let free = lost.filter { !isExcluded($0, at: now) && !desired.contains($0) && !dial.contains($0) }
+            if !free.isEmpty { dial.append(free[randomIndex(free.count)]) }
         }
         desired += dial
-        return (dial, surplus(at: now))
+        return (dial, dropSurplusLink(at: now))
     }
 
     /// Drops one surplus link at a time, since other nodes drop theirs too.
-    private mutating func surplus(at now: MonotonicTime) -> [Peer] {
+    private mutating func dropSurplusLink(at now: MonotonicTime) -> [Peer] {
         guard linked.count > links.upperBound, nextParting <= now else { return [] }
         let own = linked.filter { desired.contains($0) }
         guard !own.isEmpty else { return [] }
-        let peer = own[draw(own.count)]
+        let peer = own[randomIndex(own.count)]
         nextParting = now + Limits.overlayPartingDuration
         desired.removeAll { $0 == peer }
         return [peer]
     }
 
-    private mutating func draw(_ count: Int) -> Int {
+    private mutating func randomIndex(_ count: Int) -> Int {
         chance = chance &* 6_364_136_223_846_793_005 &+ 1_442_695_040_888_963_407
         return Int((chance >> 33) % UInt64(max(count, 1)))
     }

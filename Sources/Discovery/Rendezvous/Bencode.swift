@@ -83,7 +83,7 @@ private struct BencodeReader {
         case UInt8(ascii: "l"):
             offset += 1
             var items: [Bencode] = []
-            while !ends() {
+            while !consumeEndMarker() {
                 guard let item = value(depth: depth + 1) else { return nil }
                 items.append(item)
             }
@@ -91,7 +91,7 @@ private struct BencodeReader {
         case UInt8(ascii: "d"):
             offset += 1
             var pairs: [Bencode.Pair] = []
-            while !ends() {
+            while !consumeEndMarker() {
                 guard let key = string(), let value = value(depth: depth + 1) else { return nil }
                 pairs.append(Bencode.Pair(key: key, value: value))
             }
@@ -100,7 +100,7 @@ private struct BencodeReader {
         }
     }
 
-    private mutating func ends() -> Bool {
+    private mutating func consumeEndMarker() -> Bool {
         guard offset < bytes.count, bytes[offset] == UInt8(ascii: "e") else { return false }
         offset += 1
         return true

@@ -48,7 +48,7 @@ package struct DHTEndpoint: Hashable, Sendable {
     }
 
     /// The scope within which this endpoint is reachable; nil if no node can have it, such as a multicast address or port 0.
-    var reach: Reach? {
+    var scope: Reach? {
         guard port != 0 else { return nil }
         if isIPv4 {
             switch low >> 24 {
@@ -68,9 +68,9 @@ package struct DHTEndpoint: Hashable, Sendable {
 
     /// Returns whether a node at this endpoint may refer this host to `other`. Outside nodes must not direct this host to
     /// addresses on its own networks.
-    func mayName(_ other: DHTEndpoint) -> Bool {
-        guard let reach, let named = other.reach else { return false }
-        return named >= reach
+    func mayRefer(_ other: DHTEndpoint) -> Bool {
+        guard let scope, let named = other.scope else { return false }
+        return named >= scope
     }
 }
 

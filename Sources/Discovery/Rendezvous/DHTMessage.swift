@@ -1,7 +1,7 @@
 // Messages between DHT nodes: BEP-5, with BEP-32 for IPv6 and BEP-43 for read-only nodes.
 
 package struct DHTMessage: Hashable, Sendable {
-    package enum Question: Hashable, Sendable {
+    package enum Query: Hashable, Sendable {
         case ping
         case nodes(near: DHTKey)
         case peers(of: DHTKey)
@@ -9,7 +9,7 @@ package struct DHTMessage: Hashable, Sendable {
         case announce(DHTKey, port: UInt16?, token: [UInt8])
     }
 
-    package struct Answer: Hashable, Sendable {
+    package struct Response: Hashable, Sendable {
         package var key: DHTKey
         package var nodes: [DHTContact] = []
         package var peers: [DHTEndpoint] = []
@@ -20,8 +20,8 @@ package struct DHTMessage: Hashable, Sendable {
 
     package enum Content: Hashable, Sendable {
         /// A query. `onlyAsks` marks a read-only sender, which doesn't answer queries.
-        case question(Question, of: DHTKey, onlyAsks: Bool)
-        case answer(Answer)
+        case question(Query, of: DHTKey, onlyAsks: Bool)
+        case answer(Response)
         case refusal(code: Int64)
     }
 
@@ -45,7 +45,7 @@ extension DHTMessage {
         let transaction = Bencode.bytes(transaction)
         switch content {
         case .question(let question, let key, let onlyAsks):
-            let (name, arguments) = question.written(by: key)
+            let (name, arguments) = question.methodAndArguments(by: key)
             return Bencode.dictionary([
                 "a": arguments, "q": .text(name), "ro": onlyAsks ? .integer(1) : nil, "t": transaction,
                 "y": .text("q"),
@@ -69,8 +69,8 @@ extension DHTMessage {
     }
 }
 
-extension DHTMessage.Question {
-    fileprivate func written(by key: DHTKey) -> (name: String, arguments: Bencode) {
+extension DHTMessage.Query {
+    fileprivate func methodAndArguments(by key: DHTKey) -> (name: String, arguments: Bencode) {
         let id = Bencode.bytes(key.bytes)
         switch self {
         case .ping: return ("ping", .dictionary(["id": id]))
@@ -105,11 +105,11 @@ extension DHTMessage {
         case Array("q".utf8):
             guard let name = message["q"]?.bytes, let arguments = message["a"],
                 let key = arguments["id"]?.bytes.flatMap({ DHTKey($0) }),
-                let question = Question(String(decoding: name, as: UTF8.self), arguments)
+                let question = Query(String(decoding: name, as: UTF8.self), arguments)
             else { return nil }
             content = .question(question, of: key, onlyAsks: message["ro"]?.integer == 1)
         case Array("r".utf8):
-            guard let answer = message["r"].flatMap({ Answer($0) }) else { return nil }
+            guard let answer = message["r"].flatMap({ Response($0) }) else { return nil }
             content = .answer(answer)
         case Array("e".utf8): content = .refusal(code: message["e"]?.list?.first?.integer ?? 0)
         default: return nil
@@ -117,7 +117,7 @@ extension DHTMessage {
     }
 }
 
-extension DHTMessage.Question {
+extension DHTMessage.Query {
     fileprivate init?(_ name: String, _ arguments: Bencode) {
         func key(_ name: String) -> DHTKey? { arguments[name]?.bytes.flatMap { DHTKey($0) } }
         switch name {
@@ -143,7 +143,7 @@ extension DHTMessage.Question {
     }
 }
 
-extension DHTMessage.Answer {
+extension DHTMessage.Response {
     fileprivate init?(_ facts: Bencode) {
         guard let key = facts["id"]?.bytes.flatMap({ DHTKey($0) }) else { return nil }
         self.key = key

@@ -18,10 +18,10 @@ package struct DHTNode: Sendable {
         case send([UInt8], to: DHTEndpoint)
         /// A single node has returned these endpoints.
         case found([DHTEndpoint], under: DHTKey)
-        case ended(DHTKey, Outcome)
+        case ended(DHTKey, SearchOutcome)
     }
 
-    package struct Outcome: Hashable, Sendable {
+    package struct SearchOutcome: Hashable, Sendable {
         package var asked = 0
         package var answered = 0
         /// The number of nodes that accepted the announcement.
@@ -34,16 +34,16 @@ package struct DHTNode: Sendable {
         }
     }
 
-    private enum Purpose: Hashable {
+    private enum QueryPurpose: Hashable {
         case search(DHTKey)
         case announcement(DHTKey)
         /// A ping to check that a node that sent a query is reachable.
         case acquaintance
     }
 
-    private struct Question {
+    private struct PendingQuery {
         let endpoint: DHTEndpoint
-        let purpose: Purpose
+        let purpose: QueryPurpose
         /// Whether the response is overdue, so that this query no longer delays the next one.
         var isLate = false
     }
@@ -56,12 +56,12 @@ package struct DHTNode: Sendable {
 
     package let key: DHTKey
     private let serves: Bool
-    private var nodes: KnownNodes
+    private var nodes: DHTRoutingTable
     private var entries: [DHTEndpoint] = []
-    private var questions: [UInt32: Question] = [:]
-    private var searches: [DHTKey: Search] = [:]
+    private var questions: [UInt32: PendingQuery] = [:]
+    private var searches: [DHTKey: DHTSearch] = [:]
     /// The announcements in progress, by key: the number of outstanding queries, and the outcome so far.
-    private var announced: [DHTKey: (open: Int, outcome: Outcome)] = [:]
+    private var announced: [DHTKey: (open: Int, outcome: SearchOutcome)] = [:]
     private var timers = TimerQueue<Timer, MonotonicTime>()
     private var store: PeerStore
     private var allowance = TokenBucket(
@@ -71,7 +71,7 @@ package struct DHTNode: Sendable {
     package init(_ key: DHTKey, serves: Bool = false, using numbers: inout some RandomNumberGenerator) {
         self.key = key
         self.serves = serves
-        nodes = KnownNodes(around: key)
+        nodes = DHTRoutingTable(around: key)
         store = PeerStore(using: &numbers)
     }
 
@@ -83,8 +83,8 @@ package struct DHTNode: Sendable {
     package var storedKeyCount: Int { store.keyCount }
 
     /// Sets the bootstrap endpoints, which are used while no node is known.
-    package mutating func begin(at entries: [DHTEndpoint]) {
-        self.entries = Array(entries.filter { $0.reach != nil }.prefix(RendezvousLimits.entriesMaximum))
+    package mutating func setBootstrapNodes(at entries: [DHTEndpoint]) {
+        self.entries = Array(entries.filter { $0.scope != nil }.prefix(RendezvousLimits.entriesMaximum))
     }
 
     // MARK: Searches
@@ -100,11 +100,13 @@ package struct DHTNode: Sendable {
             if let port { searches[target]?.port = port }
             return []
         }
-        guard searches.count < RendezvousLimits.searchesMaximum else { return [.ended(target, Outcome())] }
-        searches[target] = Search(
+        guard searches.count < RendezvousLimits.searchesMaximum else {
+            return [.ended(target, SearchOutcome())]
+        }
+        searches[target] = DHTSearch(
             for: target, port: port, from: nodes.nearest(target, 2 * RendezvousLimits.nearest),
             entries: entries)
-        return proceed(target, at: now, using: &numbers)
+        return advanceSearch(target, at: now, using: &numbers)
     }
 
     /// Joins the DHT by searching for this node's own key, which finds the nodes close to it. The search then repeats periodically.
@@ -115,7 +117,7 @@ package struct DHTNode: Sendable {
         return search(key, at: now, using: &numbers)
     }
 
-    private mutating func proceed(
+    private mutating func advanceSearch(
         _ target: DHTKey, at now: MonotonicTime, using numbers: inout some RandomNumberGenerator
     ) -> [Effect] {
         var effects: [Effect] = []
@@ -126,40 +128,41 @@ package struct DHTNode: Sendable {
             searches[target] = search
             switch step {
             case .ask(let endpoint):
-                let question: DHTMessage.Question = target == key ? .nodes(near: key) : .peers(of: target)
-                effects.append(ask(question, endpoint, for: .search(target), at: now, using: &numbers))
+                let question: DHTMessage.Query = target == key ? .nodes(near: key) : .peers(of: target)
+                effects.append(sendQuery(question, endpoint, for: .search(target), at: now, using: &numbers))
             case .wait: return effects
             case .done:
                 searches[target] = nil
-                effects += finish(search, at: now, using: &numbers)
+                effects += finishSearch(search, at: now, using: &numbers)
             }
         }
         return effects
     }
 
-    private mutating func finish(
-        _ search: Search, at now: MonotonicTime, using numbers: inout some RandomNumberGenerator
+    private mutating func finishSearch(
+        _ search: DHTSearch, at now: MonotonicTime, using numbers: inout some RandomNumberGenerator
     ) -> [Effect] {
-        let outcome = Outcome(asked: search.asked, answered: search.answered)
-        let holders = search.port == nil ? [] : search.holders
+        let outcome = SearchOutcome(asked: search.asked, answered: search.answered)
+        let holders = search.port == nil ? [] : search.announcementTargets
         guard let port = search.port, !holders.isEmpty, announced[search.target] == nil else {
             return [.ended(search.target, outcome)]
         }
         announced[search.target] = (holders.count, outcome)
         return holders.map { holder in
-            ask(
+            sendQuery(
                 .announce(search.target, port: port, token: holder.token), holder.endpoint,
                 for: .announcement(search.target), at: now, using: &numbers)
         }
     }
 
-    private mutating func ask(
-        _ question: DHTMessage.Question, _ endpoint: DHTEndpoint, for purpose: Purpose, at now: MonotonicTime,
+    private mutating func sendQuery(
+        _ question: DHTMessage.Query, _ endpoint: DHTEndpoint, for purpose: QueryPurpose,
+        at now: MonotonicTime,
         using numbers: inout some RandomNumberGenerator
     ) -> Effect {
         var number: UInt32
         repeat { number = numbers.next() } while questions[number] != nil
-        questions[number] = Question(endpoint: endpoint, purpose: purpose)
+        questions[number] = PendingQuery(endpoint: endpoint, purpose: purpose)
         timers.set(.timeout(number), at: now + RendezvousLimits.timeout)
         timers.set(.answer(number), at: now + RendezvousLimits.answerTimeout)
         let message = DHTMessage(
@@ -176,22 +179,22 @@ package struct DHTNode: Sendable {
         guard let message = DHTMessage(datagram) else { return [] }
         if case .question(let question, let key, let onlyAsks) = message.content {
             guard serves, allowance.take(at: now) else { return [] }
-            return answer(
+            return answerQuery(
                 question, DHTContact(key, endpoint), onlyAsks: onlyAsks, message.transaction, at: now,
                 using: &numbers)
         }
         guard let number = UInt32(bigEndianBytes: message.transaction),
             let question = questions[number], question.endpoint == endpoint
         else { return [] }
-        forget(number)
+        removeQuery(number)
         guard case .answer(let answer) = message.content else {
-            return conclude(question, answer: nil, at: now, using: &numbers)
+            return completeQuery(question, answer: nil, at: now, using: &numbers)
         }
-        nodes.heard(DHTContact(answer.key, endpoint), at: now)
-        return conclude(question, answer: answer, at: now, using: &numbers)
+        nodes.recordResponse(DHTContact(answer.key, endpoint), at: now)
+        return completeQuery(question, answer: answer, at: now, using: &numbers)
     }
 
-    private mutating func forget(_ number: UInt32) {
+    private mutating func removeQuery(_ number: UInt32) {
         questions[number] = nil
         timers.remove(.timeout(number))
         timers.remove(.answer(number))
@@ -200,8 +203,8 @@ package struct DHTNode: Sendable {
     /// Completes a query.
     ///
     /// - Parameter answer: the response; nil after a timeout or an error response.
-    private mutating func conclude(
-        _ question: Question, answer: DHTMessage.Answer?, at now: MonotonicTime,
+    private mutating func completeQuery(
+        _ question: PendingQuery, answer: DHTMessage.Response?, at now: MonotonicTime,
         using numbers: inout some RandomNumberGenerator
     ) -> [Effect] {
         switch question.purpose {
@@ -214,25 +217,25 @@ package struct DHTNode: Sendable {
             return open > 0 ? [] : [.ended(target, outcome)]
         case .search(let target):
             guard let answer else {
-                searches[target]?.missed(question.endpoint)
-                return proceed(target, at: now, using: &numbers)
+                searches[target]?.recordFailure(question.endpoint)
+                return advanceSearch(target, at: now, using: &numbers)
             }
-            searches[target]?.answered(DHTContact(answer.key, question.endpoint), token: answer.token)
+            searches[target]?.recordResponse(DHTContact(answer.key, question.endpoint), token: answer.token)
             for contact in answer.nodes
-            where question.endpoint.mayName(contact.endpoint) && contact.key != key
+            where question.endpoint.mayRefer(contact.endpoint) && contact.key != key
                 && contact.endpoint.isIPv4 == question.endpoint.isIPv4
             { searches[target]?.add(contact) }
-            let peers = answer.peers.filter { question.endpoint.mayName($0) }
+            let peers = answer.peers.filter { question.endpoint.mayRefer($0) }
             return (peers.isEmpty ? [] : [.found(peers, under: target)])
-                + proceed(target, at: now, using: &numbers)
+                + advanceSearch(target, at: now, using: &numbers)
         }
     }
 
-    private mutating func answer(
-        _ question: DHTMessage.Question, _ contact: DHTContact, onlyAsks: Bool, _ transaction: [UInt8],
+    private mutating func answerQuery(
+        _ question: DHTMessage.Query, _ contact: DHTContact, onlyAsks: Bool, _ transaction: [UInt8],
         at now: MonotonicTime, using numbers: inout some RandomNumberGenerator
     ) -> [Effect] {
-        var answer = DHTMessage.Answer(key)
+        var answer = DHTMessage.Response(key)
         var content: DHTMessage.Content?
         switch question {
         case .ping: break
@@ -245,16 +248,16 @@ package struct DHTNode: Sendable {
             let peer = port.map { contact.endpoint.with(port: $0) } ?? contact.endpoint
             if !store.isValid(token, from: contact.endpoint) {
                 content = .refusal(code: 203)
-            } else if !store.keep(peer, under: target, at: now) {
+            } else if !store.store(peer, under: target, at: now) {
                 content = .refusal(code: 202)
             }
         }
         let reply = DHTMessage(transaction, content ?? .answer(answer))
         var effects: [Effect] = [.send(reply.encoded(to: contact.endpoint), to: contact.endpoint)]
         // Ping the sender before adding it to the known nodes, because its address may be forged.
-        let isWelcome = !onlyAsks && contact.endpoint.reach != nil && nodes.hasRoom(for: contact, at: now)
+        let isWelcome = !onlyAsks && contact.endpoint.scope != nil && nodes.hasRoom(for: contact, at: now)
         if isWelcome, !questions.values.contains(where: { $0.endpoint == contact.endpoint }) {
-            effects.append(ask(.ping, contact.endpoint, for: .acquaintance, at: now, using: &numbers))
+            effects.append(sendQuery(.ping, contact.endpoint, for: .acquaintance, at: now, using: &numbers))
         }
         return effects
     }
@@ -270,13 +273,13 @@ package struct DHTNode: Sendable {
             case .timeout(let number):
                 questions[number]?.isLate = true
                 if case .search(let target)? = questions[number]?.purpose {
-                    effects += proceed(target, at: now, using: &numbers)
+                    effects += advanceSearch(target, at: now, using: &numbers)
                 }
             case .answer(let number):
                 guard let question = questions[number] else { continue }
-                forget(number)
-                nodes.missed(question.endpoint)
-                effects += conclude(question, answer: nil, at: now, using: &numbers)
+                removeQuery(number)
+                nodes.recordTimeout(question.endpoint)
+                effects += completeQuery(question, answer: nil, at: now, using: &numbers)
             case .upkeep: effects += join(at: now, using: &numbers)
             }
         }

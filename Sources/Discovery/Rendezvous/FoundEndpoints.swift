@@ -10,7 +10,7 @@
 import Primitives
 
 package struct FoundEndpoints: Sendable {
-    private enum Standing: Hashable, Sendable {
+    private enum DialState: Hashable, Sendable {
         case waiting(until: MonotonicTime)
         case tried
         case met
@@ -19,7 +19,7 @@ package struct FoundEndpoints: Sendable {
     private struct Entry: Sendable {
         var namings = 1
         var named: MonotonicTime
-        var standing: Standing
+        var standing: DialState
         var pause = FoundEndpoints.pauseMinimum
     }
 
@@ -33,19 +33,19 @@ package struct FoundEndpoints: Sendable {
     package init() {}
 
     /// The addresses that are being dialled or are connected.
-    package var wanted: [String] {
+    package var activeAddresses: [String] {
         entries.filter { $0.value.standing == .tried || $0.value.standing == .met }.keys.sorted()
     }
 
     package var count: Int { entries.count }
 
     /// Records addresses that a DHT node has returned.
-    package mutating func name(_ addresses: [String], at now: MonotonicTime) {
+    package mutating func recordFound(_ addresses: [String], at now: MonotonicTime) {
         for address in addresses {
             if entries[address] != nil {
                 entries[address]?.namings += 1
                 entries[address]?.named = now
-            } else if entries.count < FoundEndpoints.maximum || dropWorst() {
+            } else if entries.count < FoundEndpoints.maximum || evictLeastReported() {
                 entries[address] = Entry(named: now, standing: .waiting(until: now))
             }
         }
@@ -54,7 +54,7 @@ package struct FoundEndpoints: Sendable {
     /// Drops the unused address that the fewest nodes have returned; on a tie, the one returned longest ago.
     ///
     /// - Returns: false if all addresses are connected or being dialled.
-    private mutating func dropWorst() -> Bool {
+    private mutating func evictLeastReported() -> Bool {
         let worst = entries.filter { $0.value.standing != .met && $0.value.standing != .tried }
             .min { ($0.value.namings, $0.value.named, $0.key) < ($1.value.namings, $1.value.named, $1.key) }
         guard let worst else { return false }
@@ -62,13 +62,13 @@ package struct FoundEndpoints: Sendable {
         return true
     }
 
-    package mutating func met(_ address: String) {
+    package mutating func markConnected(_ address: String) {
         entries[address]?.standing = .met
         entries[address]?.pause = FoundEndpoints.pauseMinimum
     }
 
     /// Records that a dial has failed or a connection has closed, and schedules a retry with backoff.
-    package mutating func parted(_ address: String, at now: MonotonicTime) {
+    package mutating func markDisconnected(_ address: String, at now: MonotonicTime) {
         guard var entry = entries[address], entry.standing == .tried || entry.standing == .met else { return }
         if entry.standing == .tried {
             refused += 1

@@ -3,7 +3,7 @@
 import Primitives
 
 /// A message to the DHT process, which knows neither names nor keys: its search targets are 20 opaque bytes.
-package enum RendezvousOrder: Hashable, Sendable {
+package enum RendezvousRequest: Hashable, Sendable {
     /// Sets the bootstrap endpoints, which are used while no DHT node is known.
     case begin(at: [DHTEndpoint])
     /// Searches for the peers that are announced under the key. If `port` isn't nil, also announces this host with that port.
@@ -40,7 +40,7 @@ package enum RendezvousOrder: Hashable, Sendable {
 package enum RendezvousReport: Hashable, Sendable {
     /// A single DHT node has returned these endpoints.
     case found([DHTEndpoint], under: DHTKey)
-    case ended(DHTKey, DHTNode.Outcome)
+    case ended(DHTKey, DHTNode.SearchOutcome)
     /// The nodes to bootstrap from next time, and the total number of known nodes.
     case knows([DHTEndpoint], count: Int)
 
@@ -69,7 +69,7 @@ package enum RendezvousReport: Hashable, Sendable {
         case (2, 4):
             guard let key, let asked = number(1), let answered = number(2), let kept = number(3)
             else { return nil }
-            self = .ended(key, DHTNode.Outcome(asked: asked, answered: answered, kept: kept))
+            self = .ended(key, DHTNode.SearchOutcome(asked: asked, answered: answered, kept: kept))
         case (3, 2):
             guard let endpoints = [DHTEndpoint](fields[0], atMost: RendezvousLimits.entriesMaximum),
                 let count = number(1)

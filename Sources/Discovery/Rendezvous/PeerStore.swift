@@ -14,8 +14,8 @@ struct PeerStore: Sendable {
     var keyCount: Int { peers.count }
 
     /// Stores or refreshes a peer's announcement. Returns false if the store is full.
-    mutating func keep(_ endpoint: DHTEndpoint, under key: DHTKey, at now: MonotonicTime) -> Bool {
-        sweep(at: now)
+    mutating func store(_ endpoint: DHTEndpoint, under key: DHTKey, at now: MonotonicTime) -> Bool {
+        removeExpired(at: now)
         let isNew = peers[key]?[endpoint] == nil
         guard !isNew || peers[key, default: [:]].count < RendezvousLimits.storedPeersMaximum else {
             return false
@@ -37,7 +37,7 @@ struct PeerStore: Sendable {
         return (start..<start + RendezvousLimits.peersAnswered).map { all[$0 % all.count] }
     }
 
-    private mutating func sweep(at now: MonotonicTime) {
+    private mutating func removeExpired(at now: MonotonicTime) {
         if let swept, now - swept < .seconds(60) { return }
         swept = now
         peers = peers.mapValues { $0.filter { $0.value > now } }.filter { !$0.value.isEmpty }

@@ -11,7 +11,7 @@ package struct RendezvousWorker: Sendable {
     private var nodes: [DHTNode]
     private var isIPv4: [Bool]
     /// The outcomes of searches that have ended in only one address family so far.
-    private var halves: [DHTKey: DHTNode.Outcome] = [:]
+    private var halves: [DHTKey: DHTNode.SearchOutcome] = [:]
 
     /// - Parameter isIPv4: one entry for each address family in which this host has a socket: true for IPv4, false for IPv6.
     package init(_ isIPv4: [Bool], using numbers: inout some RandomNumberGenerator) {
@@ -28,13 +28,13 @@ package struct RendezvousWorker: Sendable {
         }
     }
 
-    package mutating func take(
-        _ order: RendezvousOrder, at now: MonotonicTime, using numbers: inout some RandomNumberGenerator
+    package mutating func handleRequest(
+        _ order: RendezvousRequest, at now: MonotonicTime, using numbers: inout some RandomNumberGenerator
     ) -> [Effect] {
         switch order {
         case .begin(let endpoints):
             for index in nodes.indices {
-                nodes[index].begin(at: endpoints.filter { $0.isIPv4 == isIPv4[index] })
+                nodes[index].setBootstrapNodes(at: endpoints.filter { $0.isIPv4 == isIPv4[index] })
             }
             return []
         case .search(let key, let port):
@@ -42,7 +42,7 @@ package struct RendezvousWorker: Sendable {
             for index in nodes.indices {
                 effects += nodes[index].search(key, announcing: port, at: now, using: &numbers)
             }
-            return convey(effects)
+            return translateEffects(effects)
         }
     }
 
@@ -51,7 +51,7 @@ package struct RendezvousWorker: Sendable {
         using numbers: inout some RandomNumberGenerator
     ) -> [Effect] {
         guard let index = isIPv4.firstIndex(of: endpoint.isIPv4) else { return [] }
-        return convey(nodes[index].receive(datagram, from: endpoint, at: now, using: &numbers))
+        return translateEffects(nodes[index].receive(datagram, from: endpoint, at: now, using: &numbers))
     }
 
     package mutating func passTime(
@@ -59,10 +59,10 @@ package struct RendezvousWorker: Sendable {
     ) -> [Effect] {
         var effects: [DHTNode.Effect] = []
         for index in nodes.indices { effects += nodes[index].passTime(to: now, using: &numbers) }
-        return convey(effects)
+        return translateEffects(effects)
     }
 
-    private mutating func convey(_ effects: [DHTNode.Effect]) -> [Effect] {
+    private mutating func translateEffects(_ effects: [DHTNode.Effect]) -> [Effect] {
         var conveyed: [Effect] = []
         for effect in effects {
             switch effect {
@@ -73,17 +73,17 @@ package struct RendezvousWorker: Sendable {
                     halves[key] = outcome
                     continue
                 }
-                let half = halves.removeValue(forKey: key) ?? DHTNode.Outcome()
-                let whole = DHTNode.Outcome(
+                let half = halves.removeValue(forKey: key) ?? DHTNode.SearchOutcome()
+                let whole = DHTNode.SearchOutcome(
                     asked: half.asked + outcome.asked, answered: half.answered + outcome.answered,
                     kept: half.kept + outcome.kept)
-                conveyed += [.report(.ended(key, whole)), .report(knowledge)]
+                conveyed += [.report(.ended(key, whole)), .report(knownNodesReport)]
             }
         }
         return conveyed
     }
 
-    private var knowledge: RendezvousReport {
+    private var knownNodesReport: RendezvousReport {
         let share = RendezvousLimits.entriesMaximum / 2 / max(nodes.count, 1)
         return .knows(
             nodes.flatMap { $0.knownEndpoints.prefix(share) }, count: nodes.reduce(0) { $0 + $1.knownCount })

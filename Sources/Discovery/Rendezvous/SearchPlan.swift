@@ -12,12 +12,12 @@ package struct SearchPlan: Sendable {
     package init(at now: MonotonicTime) { next = now }
 
     /// Records that a search has started.
-    package mutating func begin() { next = nil }
+    package mutating func searchStarted() { next = nil }
 
     /// Records the end of a search, and schedules the next one.
     ///
     /// - Parameter hasFailed: whether no DHT node answered.
-    package mutating func end(hasFailed: Bool, at now: MonotonicTime) {
+    package mutating func searchFinished(hasFailed: Bool, at now: MonotonicTime) {
         guard isMissing || hasFailed else {
             next = now + SearchPlan.announcementDuration
             return
@@ -29,15 +29,15 @@ package struct SearchPlan: Sendable {
     /// Records whether hosts are missing, and schedules an early search if that has just become true.
     ///
     /// - Parameter isMissing: whether a known host isn't connected, or no host is known yet.
-    package mutating func note(isMissing: Bool, at now: MonotonicTime) {
+    package mutating func update(isMissing: Bool, at now: MonotonicTime) {
         guard isMissing != self.isMissing else { return }
         self.isMissing = isMissing
         // Search after a short pause rather than immediately, because the missing host may reconnect by itself within moments.
-        if isMissing { hasten(at: now) }
+        if isMissing { scheduleSearchSoon(at: now) }
     }
 
     /// Resets the backoff and schedules a search soon, after a change such as new addresses of this host.
-    package mutating func hasten(at now: MonotonicTime) {
+    package mutating func scheduleSearchSoon(at now: MonotonicTime) {
         pause = SearchPlan.pauseMinimum
         if let next { self.next = min(next, now + pause) }
     }

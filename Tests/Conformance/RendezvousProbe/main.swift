@@ -81,7 +81,7 @@ func perform(_ effects: [DHTNode.Effect]) {
     }
 }
 
-node.begin(at: words.dropFirst(serves ? 3 : 5).map(place))
+node.setBootstrapNodes(at: words.dropFirst(serves ? 3 : 5).map(place))
 if serves {
     perform(node.join(at: now(), using: &numbers))
 } else {

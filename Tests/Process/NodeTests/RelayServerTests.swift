@@ -37,13 +37,13 @@ struct RelayServerTests {
                 })
             let callee = RelayedCallee(
                 topic: topic, tagKey: key, instance: InstanceID([UInt8](repeating: 5, count: 16))!)
-            desk.take([callee], isAll: true, of: TopicTable.Neighbour(number: 1))
+            desk.registerCallees([callee], isAll: true, of: TopicTable.Neighbour(number: 1))
             for number in 0..<4 {
                 var ends: [Int32] = [-1, -1]
                 socketpair(AF_UNIX, Int32(SOCK_STREAM.rawValue), 0, &ends)
-                if number == 3 { desk.use(.off) }
+                if number == 3 { desk.setRelayingMode(.off) }
                 told.append(false)
-                desk.pass(ends[0], try flight())
+                desk.relay(ends[0], try flight())
                 // A refused connection is seen as closed at once.
                 var byte: UInt8 = 0
                 let isOpen = recv(ends[1], &byte, 1, Int32(MSG_DONTWAIT)) < 0

@@ -61,7 +61,7 @@ extension Samples {
         let key = DHTKey(filled(1, 20))!
         try add(
             "rendezvous-order",
-            [RendezvousOrder.begin(at: nodes), .search(key, port: nil), .search(key, port: 2)])
+            [RendezvousRequest.begin(at: nodes), .search(key, port: nil), .search(key, port: 2)])
         try add(
             "rendezvous-report",
             [
@@ -209,6 +209,6 @@ extension Samples {
 
 extension ClientMessage: CanonicalFormat {}
 extension NodeMessage: CanonicalFormat {}
-extension RendezvousOrder: CanonicalFormat {}
+extension RendezvousRequest: CanonicalFormat {}
 extension RendezvousReport: CanonicalFormat {}
 extension NodeConfiguration: CanonicalFormat {}

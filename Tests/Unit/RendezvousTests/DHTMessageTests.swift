@@ -15,7 +15,7 @@ struct DHTMessageTests {
     @Test(
         "DHT queries are encoded and decoded as the specification shows",
         arguments: [
-            (DHTMessage.Question.ping, "d1:ad2:id20:abcdefghij0123456789e1:q4:ping1:t2:aa1:y1:qe"),
+            (DHTMessage.Query.ping, "d1:ad2:id20:abcdefghij0123456789e1:q4:ping1:t2:aa1:y1:qe"),
             (
                 .nodes(near: key("mnopqrstuvwxyz123456")),
                 "d1:ad2:id20:abcdefghij01234567896:target20:mnopqrstuvwxyz123456e1:q9:find_node1:t2:aa1:y1:qe"
@@ -25,7 +25,7 @@ struct DHTMessageTests {
                 "d1:ad2:id20:abcdefghij01234567899:info_hash20:mnopqrstuvwxyz123456e1:q9:get_peers1:t2:aa1:y1:qe"
             ),
         ])
-    func questions(question: DHTMessage.Question, text: String) {
+    func questions(question: DHTMessage.Query, text: String) {
         let message = DHTMessage(Array("aa".utf8), .question(question, of: one, onlyAsks: false))
         #expect(String(decoding: message.encoded(to: here), as: UTF8.self) == text)
         #expect(DHTMessage(Array(text.utf8)) == message)
@@ -35,7 +35,7 @@ struct DHTMessageTests {
     func answers() throws {
         let six = try #require(DHTEndpoint(compact: [0x20, 1, 0xD, 0xB8] + [UInt8](repeating: 1, count: 14)))
         for endpoint in [here, six] {
-            var answer = DHTMessage.Answer(one)
+            var answer = DHTMessage.Response(one)
             answer.nodes = [DHTContact(two, endpoint)]
             answer.peers = [endpoint]
             answer.token = [1, 2]
@@ -76,9 +76,9 @@ struct DHTMessageTests {
         let outside = try place(8, 8, 8, 8)
         let near = try place(192, 168, 1, 2)
         let own = try place(127, 0, 0, 1)
-        #expect(outside.mayName(outside) && !outside.mayName(near) && !outside.mayName(own))
-        #expect(near.mayName(outside) && near.mayName(near) && !near.mayName(own))
-        #expect(own.mayName(outside) && own.mayName(near) && own.mayName(own))
-        #expect(!own.mayName(try place(224, 0, 0, 1)) && !own.mayName(own.with(port: 0)))
+        #expect(outside.mayRefer(outside) && !outside.mayRefer(near) && !outside.mayRefer(own))
+        #expect(near.mayRefer(outside) && near.mayRefer(near) && !near.mayRefer(own))
+        #expect(own.mayRefer(outside) && own.mayRefer(near) && own.mayRefer(own))
+        #expect(!own.mayRefer(try place(224, 0, 0, 1)) && !own.mayRefer(own.with(port: 0)))
     }
 }

@@ -20,8 +20,8 @@ import Testing
         (
             "rendezvous-channel",
             { bytes in
-                if let order = RendezvousOrder(canonical: bytes) {
-                    precondition(RendezvousOrder(canonical: order.encoded()) == order)
+                if let order = RendezvousRequest(canonical: bytes) {
+                    precondition(RendezvousRequest(canonical: order.encoded()) == order)
                 }
                 if let report = RendezvousReport(canonical: bytes) {
                     precondition(RendezvousReport(canonical: report.encoded()) == report)
@@ -35,7 +35,7 @@ import Testing
         var numbers = SeededNumbers(state: 3)
         let key = DHTKey(using: &numbers)
         let endpoint = DHTEndpoint(compact: [192, 0, 2, 7, 0, 80])!
-        var answer = DHTMessage.Answer(key)
+        var answer = DHTMessage.Response(key)
         answer.nodes = [DHTContact(key, endpoint)]
         answer.peers = [endpoint]
         answer.token = [1]
@@ -47,10 +47,10 @@ import Testing
             name == "dht-message"
             ? contents.map { DHTMessage([1, 2], $0).encoded(to: endpoint) }
             : [
-                RendezvousOrder.search(key, port: 7400).encoded(),
-                RendezvousOrder.begin(at: [endpoint]).encoded(),
+                RendezvousRequest.search(key, port: 7400).encoded(),
+                RendezvousRequest.begin(at: [endpoint]).encoded(),
                 RendezvousReport.found([endpoint], under: key).encoded(),
-                RendezvousReport.ended(key, DHTNode.Outcome(asked: 9)).encoded(),
+                RendezvousReport.ended(key, DHTNode.SearchOutcome(asked: 9)).encoded(),
                 RendezvousReport.knows([endpoint], count: 3).encoded(),
             ]
         try Mutations.check(name, of: Self.properties, from: seeds)

@@ -14,33 +14,35 @@ struct FoundEndpointsTests {
         var endpoints = FoundEndpoints()
         var number = 0
         for second in 0..<600 {
-            endpoints.name((0..<100).map { "junk\(number + $0):1" }, at: time(UInt64(second)))
+            endpoints.recordFound((0..<100).map { "junk\(number + $0):1" }, at: time(UInt64(second)))
             number += 100
             endpoints.passTime(to: time(UInt64(second)))
-            for address in endpoints.wanted { endpoints.parted(address, at: time(UInt64(second))) }
+            for address in endpoints.activeAddresses {
+                endpoints.markDisconnected(address, at: time(UInt64(second)))
+            }
         }
         #expect(endpoints.count <= FoundEndpoints.maximum)
         #expect(endpoints.tried <= FoundEndpoints.burst + 60 && endpoints.refused == endpoints.tried)
-        for _ in 0..<8 { endpoints.name(["host:1"], at: time(600)) }
+        for _ in 0..<8 { endpoints.recordFound(["host:1"], at: time(600)) }
         endpoints.passTime(to: time(610))
-        #expect(endpoints.wanted.contains("host:1"))
-        endpoints.met("host:1")
+        #expect(endpoints.activeAddresses.contains("host:1"))
+        endpoints.markConnected("host:1")
         endpoints.passTime(to: time(9_000))
-        #expect(endpoints.wanted.contains("host:1"))
+        #expect(endpoints.activeAddresses.contains("host:1"))
     }
 
     @Test("an unreachable endpoint is redialled with doubling pauses, and forgotten once no node reports it")
     func pauses() {
         var endpoints = FoundEndpoints()
-        endpoints.name(["a:1"], at: time(0))
+        endpoints.recordFound(["a:1"], at: time(0))
         var now = time(0)
         var pauses: [UInt64] = []
         while let next = endpoints.nextDeadline {
             pauses.append((next - now).milliseconds / 1_000)
             now = next
             endpoints.passTime(to: now)
-            #expect(endpoints.wanted == ["a:1"])
-            endpoints.parted("a:1", at: now)
+            #expect(endpoints.activeAddresses == ["a:1"])
+            endpoints.markDisconnected("a:1", at: now)
         }
         #expect(pauses == [0, 30, 60, 120, 240, 480, 960, 1_920])
         #expect(endpoints.count == 0)
@@ -55,17 +57,17 @@ struct FoundEndpointsTests {
         func pauses(_ count: Int, hasFailed: Bool = false) -> [UInt64] {
             (0..<count).map { _ in
                 let now = plan.next ?? time(0)
-                plan.begin()
+                plan.searchStarted()
                 #expect(plan.next == nil)
-                plan.end(hasFailed: hasFailed, at: now)
+                plan.searchFinished(hasFailed: hasFailed, at: now)
                 return ((plan.next ?? now) - now).milliseconds / 1_000
             }
         }
         #expect(pauses(2) == [900, 900])
-        plan.note(isMissing: true, at: time(1_000))
+        plan.update(isMissing: true, at: time(1_000))
         #expect(plan.next == time(1_005))
         #expect(pauses(9) == [5, 10, 20, 40, 80, 160, 320, 640, 900])
-        plan.note(isMissing: false, at: time(5_000))
+        plan.update(isMissing: false, at: time(5_000))
         #expect(pauses(1) == [900])
     }
 }

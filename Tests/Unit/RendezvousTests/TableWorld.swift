@@ -29,7 +29,7 @@ struct TableWorld {
     /// Lost datagrams per thousand.
     var loss = 0
     private(set) var found: [Int: [DHTKey: Set<DHTEndpoint>]] = [:]
-    private(set) var ended: [Int: [(key: DHTKey, outcome: DHTNode.Outcome, at: MonotonicTime)]] = [:]
+    private(set) var ended: [Int: [(key: DHTKey, outcome: DHTNode.SearchOutcome, at: MonotonicTime)]] = [:]
     private(set) var sent: [Int: Int] = [:]
 
     init(seed: UInt64) { numbers = SeededNumbers(state: seed) }
@@ -53,7 +53,7 @@ struct TableWorld {
     mutating func grow(to count: Int, _ characters: [Character] = [.honest]) {
         while members.count < count {
             let index = add(characters[members.count % characters.count])
-            members[index].node.begin(at: [members[0].endpoint, members[index / 2].endpoint])
+            members[index].node.setBootstrapNodes(at: [members[0].endpoint, members[index / 2].endpoint])
             act(index) { $0.join(at: $1, using: &$2) }
             run(for: .milliseconds(200))
         }
@@ -119,7 +119,7 @@ struct TableWorld {
         else {
             return
         }
-        var answer = DHTMessage.Answer(members[index].node.key)
+        var answer = DHTMessage.Response(members[index].node.key)
         if case .peers(let key) = question {
             var near = key.bytes
             for _ in 0..<RendezvousLimits.nodesOfAnswerMaximum {

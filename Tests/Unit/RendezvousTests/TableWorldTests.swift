@@ -13,7 +13,7 @@ struct TableWorldTests {
         for (turn, host) in hosts.enumerated() {
             let entries = (0..<6).map { world.members[turn + 5 * $0].endpoint }
             world.act(host) { node, now, numbers in
-                node.begin(at: entries)
+                node.setBootstrapNodes(at: entries)
                 return node.search(key, announcing: 7400, at: now, using: &numbers)
             }
         }

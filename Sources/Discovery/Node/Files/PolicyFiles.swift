@@ -35,7 +35,7 @@ enum PolicyFiles {
     }
 
     /// Saves the policies to disk. This must happen before they are reported to anyone.
-    static func keep(_ policies: [[UInt8]], _ paths: MeshPaths) throws(FileError) {
+    static func save(_ policies: [[UInt8]], _ paths: MeshPaths) throws(FileError) {
         try Directory.makePrivate(paths.policyDirectory)
         // Write the current policy last, so that a crash in between can duplicate a policy but not lose one.
         for (path, bytes) in zip(paths.policyFiles, policies).reversed() {
@@ -45,7 +45,7 @@ enum PolicyFiles {
     }
 
     /// Saves the replaced policies without syncing them to disk, because other hosts have them too.
-    static func keep(replaced policies: [[UInt8]], _ paths: MeshPaths) throws(FileError) {
+    static func save(replaced policies: [[UInt8]], _ paths: MeshPaths) throws(FileError) {
         let files = replacedFiles(paths)
         for (path, bytes) in zip(files, policies) where try read([path]) != [bytes] {
             try FileBytes.replace(path, with: bytes, isDurable: false)

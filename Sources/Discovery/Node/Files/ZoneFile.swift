@@ -19,7 +19,7 @@ enum ZoneFile {
         }
     }
 
-    static func keep(_ zone: Zone?, _ paths: MeshPaths, _ logger: Logger) {
+    static func save(_ zone: Zone?, _ paths: MeshPaths, _ logger: Logger) {
         do throws(FileError) {
             guard let zone else { return try FileBytes.remove(paths.zoneFile) }
             try Directory.makePrivate(Directory.parent(of: paths.zoneFile))

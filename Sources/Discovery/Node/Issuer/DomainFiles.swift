@@ -23,49 +23,49 @@ import Workloads
 
 enum DomainFiles {
     /// The parts of the domain that every process of the user may read.
-    struct Published: Sendable {
+    struct PublicDomainData: Sendable {
         var bundle: TrustBundle
         var discoveryKey: DiscoveryKey
     }
 
     /// The metadata that changes when one of the domain's public files is replaced.
-    struct Stamp: Hashable, Sendable {
+    struct FileVersion: Hashable, Sendable {
         let inode: UInt
         let seconds: Int
         let nanoseconds: Int
     }
 
-    static func stamp(_ paths: MeshPaths) -> [Stamp] {
-        [paths.trustBundleFile, paths.discoveryKeyFile, paths.issuerCertificateFile].map(stamp)
+    static func fileVersion(_ paths: MeshPaths) -> [FileVersion] {
+        [paths.trustBundleFile, paths.discoveryKeyFile, paths.issuerCertificateFile].map(fileVersion)
     }
 
-    static func stamp(_ path: String) -> Stamp {
+    static func fileVersion(_ path: String) -> FileVersion {
         var status = Glibc.stat()
-        guard lstat(path, &status) == 0 else { return Stamp(inode: 0, seconds: 0, nanoseconds: 0) }
-        return Stamp(
+        guard lstat(path, &status) == 0 else { return FileVersion(inode: 0, seconds: 0, nanoseconds: 0) }
+        return FileVersion(
             inode: status.st_ino, seconds: status.st_mtim.tv_sec, nanoseconds: status.st_mtim.tv_nsec)
     }
 
     /// Reads the domain's trust bundle and discovery key, or returns nil if there is no domain yet.
-    static func published(in paths: MeshPaths) throws(FileError) -> Published? {
+    static func readPublicData(in paths: MeshPaths) throws(FileError) -> PublicDomainData? {
         guard
             let bytes = try FileBytes.readPrivate(
                 paths.trustBundleFile, limit: Limits.trustBundleBytesMaximum)
         else {
             guard access(paths.trustDirectory, F_OK) != 0 else {
-                throw missing(paths.trustBundleFile, paths)
+                throw missingFileError(paths.trustBundleFile, paths)
             }
             return nil
         }
         let bundle: TrustBundle
         do { bundle = try TrustBundle(canonical: bytes) } catch {
             throw FileError(
-                paths.trustBundleFile, "not a valid trust bundle (\(error))", fix: restoring(paths))
+                paths.trustBundleFile, "not a valid trust bundle (\(error))", fix: restoreAdvice(paths))
         }
-        guard let key = try secret(paths.discoveryKeyFile, paths),
+        guard let key = try readSecret(paths.discoveryKeyFile, paths),
             let discoveryKey = DiscoveryKey(key.bytes)
-        else { throw missing(paths.discoveryKeyFile, paths) }
-        return Published(bundle: bundle, discoveryKey: discoveryKey)
+        else { throw missingFileError(paths.discoveryKeyFile, paths) }
+        return PublicDomainData(bundle: bundle, discoveryKey: discoveryKey)
     }
 
     /// Takes an exclusive lock on the domain's files, and returns a descriptor that holds it until closed.
@@ -82,18 +82,18 @@ enum DomainFiles {
 
     /// Reads the domain with its issuer's keys, and renews the issuer certificate if possible and due. Creates a local domain if
     /// this user has none.
-    static func issuer(in paths: MeshPaths, at now: Now) throws(FileError) -> IssuerDomain {
+    static func loadIssuerDomain(in paths: MeshPaths, at now: Now) throws(FileError) -> IssuerDomain {
         try Directory.makePrivate(paths.state)
         let lock = try lock(paths)
         defer { close(lock) }
-        guard let published = try published(in: paths) else {
-            try refuseSecondDomain(in: paths)
-            return try makeLocal(in: paths, at: now)
+        guard let published = try readPublicData(in: paths) else {
+            try checkForSystemDomain(in: paths)
+            return try createLocalDomain(in: paths, at: now)
         }
         var domain = try read(published, in: paths, at: now)
         domain.managerKey = try OperatingKeys.key(paths.managerKeyFile)
         if let (part, problem) = domain.inconsistency {
-            throw FileError(file(part, paths), problem, fix: restoring(paths))
+            throw FileError(file(part, paths), problem, fix: restoreAdvice(paths))
         }
         if domain.needsRenewal(at: now.wall) {
             do {
@@ -107,7 +107,7 @@ enum DomainFiles {
             } catch let error as FileError {
                 throw error
             } catch {
-                throw FileError(paths.issuerCertificateFile, "\(error)", fix: restoring(paths))
+                throw FileError(paths.issuerCertificateFile, "\(error)", fix: restoreAdvice(paths))
             }
         }
         return domain
@@ -115,7 +115,7 @@ enum DomainFiles {
 
     /// Throws if root's domain is still in the system service's directory. mesh-system.service moves it back when it stops, but a
     /// power failure prevents that.
-    private static func refuseSecondDomain(in paths: MeshPaths) throws(FileError) {
+    private static func checkForSystemDomain(in paths: MeshPaths) throws(FileError) {
         var shared: MeshPaths = paths
         shared.domain = MeshPaths.systemDomain
         guard shared.domain == paths.state + "/system", access(shared.trustDirectory, F_OK) == 0 else {
@@ -127,23 +127,23 @@ enum DomainFiles {
     }
 
     private static func read(
-        _ published: Published, in paths: MeshPaths, at now: Now
+        _ published: PublicDomainData, in paths: MeshPaths, at now: Now
     ) throws(FileError) -> IssuerDomain {
         var rootKey: SigningKeyPair?
-        if let seed = try secret(paths.rootKeyFile, paths) { rootKey = SigningKeyPair(seed: seed) }
+        if let seed = try readSecret(paths.rootKeyFile, paths) { rootKey = SigningKeyPair(seed: seed) }
         guard
             let bytes = try FileBytes.readPrivate(
                 paths.issuerCertificateFile, limit: Limits.certificateBytesMaximum)
         else {
-            guard let rootKey else { throw missing(paths.issuerCertificateFile, paths) }
+            guard let rootKey else { throw missingFileError(paths.issuerCertificateFile, paths) }
             return try makeIssuer(published, rootKey, in: paths, at: now)
         }
         let certificate: Certificate
         do { certificate = try Certificate(canonical: bytes) } catch {
-            throw FileError(paths.issuerCertificateFile, "\(error)", fix: restoring(paths))
+            throw FileError(paths.issuerCertificateFile, "\(error)", fix: restoreAdvice(paths))
         }
-        guard let key = try secret(paths.issuerKeyFile, paths) else {
-            throw missing(paths.issuerKeyFile, paths)
+        guard let key = try readSecret(paths.issuerKeyFile, paths) else {
+            throw missingFileError(paths.issuerKeyFile, paths)
         }
         return IssuerDomain(
             bundle: published.bundle, discoveryKey: published.discoveryKey,
@@ -154,7 +154,8 @@ enum DomainFiles {
 // MARK: - First use
 
 extension DomainFiles {
-    private static func makeLocal(in paths: MeshPaths, at now: Now) throws(FileError) -> IssuerDomain {
+    private static func createLocalDomain(in paths: MeshPaths, at now: Now) throws(FileError) -> IssuerDomain
+    {
         // An issuer without a trust directory means that a domain existed here, so don't silently create a different one.
         guard access(paths.issuerCertificateFile, F_OK) != 0 else {
             throw FileError(
@@ -165,7 +166,7 @@ extension DomainFiles {
         let discovery = SecretBytes.random()
         let rootKey = SigningKeyPair(seed: root)
         do {
-            let published = Published(
+            let published = PublicDomainData(
                 bundle: try IssuerDomain.localBundle(rootKey: rootKey, at: now.wall),
                 discoveryKey: DiscoveryKey(discovery.bytes)!)
             try makeTrustDirectory(
@@ -184,7 +185,7 @@ extension DomainFiles {
     }
 
     private static func makeIssuer(
-        _ published: Published, _ rootKey: SigningKeyPair, in paths: MeshPaths, at now: Now
+        _ published: PublicDomainData, _ rootKey: SigningKeyPair, in paths: MeshPaths, at now: Now
     ) throws(FileError) -> IssuerDomain {
         let seed = SecretBytes.random()
         let key = SigningKeyPair(seed: seed)
@@ -237,14 +238,14 @@ extension DomainFiles {
 
 extension DomainFiles {
     /// Reads a 32-byte secret from a file that only this user can read. Returns nil if the file doesn't exist.
-    private static func secret(_ path: String, _ paths: MeshPaths) throws(FileError) -> SecretBytes? {
+    private static func readSecret(_ path: String, _ paths: MeshPaths) throws(FileError) -> SecretBytes? {
         guard var bytes = try FileBytes.readPrivate(path, limit: 4096, isSecret: true) else {
             return nil
         }
         defer { SecretMemory.wipe(&bytes) }
         guard bytes.count == 32 else {
             throw FileError(
-                path, "invalid key size: \(bytes.count) bytes, expected 32", fix: restoring(paths))
+                path, "invalid key size: \(bytes.count) bytes, expected 32", fix: restoreAdvice(paths))
         }
         return SecretBytes(copying: bytes)
     }
@@ -257,11 +258,11 @@ extension DomainFiles {
         }
     }
 
-    private static func missing(_ path: String, _ paths: MeshPaths) -> FileError {
-        FileError(path, "missing", fix: restoring(paths))
+    private static func missingFileError(_ path: String, _ paths: MeshPaths) -> FileError {
+        FileError(path, "missing", fix: restoreAdvice(paths))
     }
 
-    private static func restoring(_ paths: MeshPaths) -> String {
+    private static func restoreAdvice(_ paths: MeshPaths) -> String {
         "restore it from a backup, or move \(paths.trustDirectory) and \(paths.issuerDirectory) away to"
             + " create a new trust domain"
     }

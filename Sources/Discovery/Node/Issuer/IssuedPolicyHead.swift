@@ -19,7 +19,7 @@ struct IssuedPolicyHead {
     private let paths: MeshPaths
     private var saved: SavedPolicyHead?
     private var hasRead = false
-    private var stamp: [DomainFiles.Stamp] = []
+    private var stamp: [DomainFiles.FileVersion] = []
     private var revocations: [PolicyRevocation.Subject: PolicyRevocation] = [:]
 
     init(paths: MeshPaths) { self.paths = paths }
@@ -32,7 +32,7 @@ struct IssuedPolicyHead {
             saved = nil
             stamp = []
         }
-        let found = paths.policyFiles.map { DomainFiles.stamp($0) }
+        let found = paths.policyFiles.map { DomainFiles.fileVersion($0) }
         if stamp != found {
             stamp = found
             try adopt(paths.policyFiles.compactMap { readPolicy($0, domain) }, of: id)
@@ -75,7 +75,7 @@ struct IssuedPolicyHead {
             try domain.bundle.verify(policy)
             return policy
         } catch {
-            NodeProgram.say("ignoring \(path): \(error)")
+            NodeProgram.writeLogLine("ignoring \(path): \(error)")
             return nil
         }
     }
@@ -84,7 +84,7 @@ struct IssuedPolicyHead {
         guard let policy = policies.first else { return }
         let known = saved?.head
         guard policy.head.epoch >= known?.epoch ?? 0 else {
-            NodeProgram.say(
+            NodeProgram.writeLogLine(
                 "ignoring \(paths.policyFile): its epoch \(policy.head.epoch) is older than the last known"
                     + " epoch \(known?.epoch ?? 0)")
             return

@@ -18,7 +18,7 @@ enum IssuerProgram {
             return NodeProgram.failure
         }
         // Close the other inherited descriptors. Kernels before 5.9 lack the system call, and the descriptors then stay open.
-        try? NodePart.keepOnly(1)
+        try? NodeSubprocess.closeDescriptorsBeyond(1)
         _ = mesh_set_parent_death_signal(SIGKILL)
         guard getppid() != 1 else { return 0 }
         let watch: ProcessWatch
@@ -28,7 +28,7 @@ enum IssuerProgram {
         }
         let paths = MeshPaths.current()
         for failure in Confinement.enterAsIssuer() {
-            NodeProgram.say("not fully confined: cannot \(failure)")
+            NodeProgram.writeLogLine("not fully confined: cannot \(failure)")
         }
         let eventLoop = MultiThreadedEventLoopGroup(numberOfThreads: 1).next()
         // Start even if the domain is broken. The problem is checked again and reported for each client request.
@@ -37,7 +37,7 @@ enum IssuerProgram {
         watch.run { event in
             switch event {
             case .signal: exit(0)
-            case .ended(let token): eventLoop.execute { server.value.processEnded(token) }
+            case .ended(let token): eventLoop.execute { server.value.handleProcessExit(token) }
             }
         }
     }
@@ -61,7 +61,7 @@ enum IssuerProgram {
 struct DomainSource: Sendable {
     let paths: MeshPaths
     private var domain: IssuerDomain?
-    private var stamp: [DomainFiles.Stamp] = []
+    private var stamp: [DomainFiles.FileVersion] = []
 
     init(paths: MeshPaths) {
         self.paths = paths
@@ -74,11 +74,11 @@ struct DomainSource: Sendable {
     var isGuest: Bool { domain?.issuerCertificate.isGuest == true }
 
     mutating func current(at now: Now) throws(FileError) -> IssuerDomain {
-        if let domain, stamp == DomainFiles.stamp(paths), !domain.needsRenewal(at: now.wall) {
+        if let domain, stamp == DomainFiles.fileVersion(paths), !domain.needsRenewal(at: now.wall) {
             return domain
         }
-        let read = try DomainFiles.issuer(in: paths, at: now)
-        stamp = DomainFiles.stamp(paths)
+        let read = try DomainFiles.loadIssuerDomain(in: paths, at: now)
+        stamp = DomainFiles.fileVersion(paths)
         domain = read
         return read
     }

@@ -11,7 +11,7 @@ import Transport
 import Workloads
 
 final class IssuerServer: ServerConnectionDelegate {
-    private struct Asker {
+    private struct RequestingProcess {
         let process: IssuerPolicy.Process
         let processID: Int32
         let startTime: UInt64
@@ -25,7 +25,7 @@ final class IssuerServer: ServerConnectionDelegate {
     private var hosts: HostRegistrar
     private var socket: ServerSocket?
     /// The running processes that have made requests. Each is watched once, however many requests it makes.
-    private var processes: [ProcessWatch.Token: Asker] = [:]
+    private var processes: [ProcessWatch.Token: RequestingProcess] = [:]
     private var tokens: [Int32: ProcessWatch.Token] = [:]
     private var lastProcess: UInt64 = 0
     private var file: RightsFile
@@ -45,13 +45,13 @@ final class IssuerServer: ServerConnectionDelegate {
     }
 
     func serve(_ listener: Int32) {
-        restore()
+        restoreSavedRights()
         readPolicy()
         let socket = ServerSocket(
             eventLoop: eventLoop, connectionCountMaximum: Limits.nodeClientsMaximum, delegate: self)
         self.socket = socket
         socket.serve(listener).whenFailure { error in
-            NodeProgram.say("cannot listen on the socket: \(error)")
+            NodeProgram.writeLogLine("cannot listen on the socket: \(error)")
             exit(NodeProgram.failure)
         }
         scheduleIdleExit()
@@ -65,27 +65,27 @@ final class IssuerServer: ServerConnectionDelegate {
         let lastNumber: UInt64 = socket.lastNumber
         idleTimer = eventLoop.assumeIsolated().scheduleTask(in: .seconds(3)) { [self] in
             // Exit only if no client has connected since, and the next issuer can restore which processes hold which names.
-            guard socket.lastNumber == lastNumber, file.isCurrent,
+            guard socket.lastNumber == lastNumber, file.isUpToDate,
                 processes.values.allSatisfy({ $0.startTime > 0 })
             else { return }
             _exit(IssuerProcess.idleExitCode)
         }
     }
 
-    func processEnded(_ token: ProcessWatch.Token) {
+    func handleProcessExit(_ token: ProcessWatch.Token) {
         guard let asker = processes.removeValue(forKey: token) else { return }
         tokens = tokens.filter { $0.value != token }
         policy.processExited(asker.process)
-        file.ended(asker.processID, startTime: asker.startTime) { allRights }
+        file.recordExit(asker.processID, startTime: asker.startTime) { allRights }
     }
 
     /// Handles process exits that haven't been reported yet. They are reported from another thread, and so may arrive after a
     /// request from a client that waited for the exit.
     ///
     /// - Returns: whether any process had exited.
-    private func noteEnds() -> Bool {
-        let ended = processes.keys.filter { watch.hasEnded($0) }
-        for token in ended { processEnded(token) }
+    private func reapExitedProcesses() -> Bool {
+        let ended = processes.keys.filter { watch.hasExited($0) }
+        for token in ended { handleProcessExit(token) }
         return !ended.isEmpty
     }
 
@@ -96,7 +96,7 @@ final class IssuerServer: ServerConnectionDelegate {
     func disconnected(_ connection: ServerConnection, reason: String) { scheduleIdleExit() }
 
     func received(_ frame: [UInt8], from connection: ServerConnection) {
-        if frame == PolicyNotice.frame {
+        if frame == IssuerPolicyNotifier.frame {
             readPolicy()
             return connection.send(frame)
         }
@@ -115,7 +115,7 @@ final class IssuerServer: ServerConnectionDelegate {
         let answer = answer(frame, from: connection)
         if case .refused(let reason) = answer {
             let peer = connection.peer
-            NodeProgram.say("refused process \(peer.processID) of user \(peer.userID): \(reason)")
+            NodeProgram.writeLogLine("refused process \(peer.processID) of user \(peer.userID): \(reason)")
         }
         connection.send(answer.encoded())
     }
@@ -135,16 +135,16 @@ final class IssuerServer: ServerConnectionDelegate {
         do { process = try self.process(of: connection) } catch {
             return .refused("process \(connection.peer.processID) \(error)")
         }
-        warn(of: domain.issuerCertificate, at: now)
+        warnIfRenewalOverdue(of: domain.issuerCertificate, at: now)
         func ask() -> IssuerAnswer {
             policy.answer(
                 request, from: process, userID: connection.peer.userID, domain: domain, at: now.wall,
                 serial: .random(in: 1...UInt64.max))
         }
         var answer = ask()
-        if case .refused = answer, noteEnds() { answer = ask() }
+        if case .refused = answer, reapExitedProcesses() { answer = ask() }
         // Save the granted name before responding, so that the next issuer knows it even if this one crashes.
-        if case .issued = answer { save(process) }
+        if case .issued = answer { saveRights(process) }
         return answer
     }
 
@@ -153,7 +153,7 @@ final class IssuerServer: ServerConnectionDelegate {
         let now = Now.current()
         do {
             policy.policyHead = try head.current(of: try source.current(at: now))
-        } catch { NodeProgram.say("\(error)") }
+        } catch { NodeProgram.writeLogLine("\(error)") }
     }
 
     private func answer(_ grant: IssuerGrant, from connection: ServerConnection) -> [UInt8] {
@@ -162,29 +162,29 @@ final class IssuerServer: ServerConnectionDelegate {
             return IssuerAnswer.refused("process \(connection.peer.processID) \(error)").encoded()
         }
         if let reason = policy.acceptGrant(grant, from: process, userID: connection.peer.userID) {
-            NodeProgram.say("grant refused: \(reason)")
+            NodeProgram.writeLogLine("grant refused: \(reason)")
             return IssuerAnswer.refused(reason).encoded()
         }
-        save(process)
+        saveRights(process)
         return IssuerGrant.taken
     }
 
     /// Logs a warning once an hour after 66 % of the issuer certificate's lifetime, because only an operator can get it renewed.
-    private func warn(of issuer: Certificate, at now: Now) {
+    private func warnIfRenewalOverdue(of issuer: Certificate, at now: Now) {
         let life = CertificateLifetime(of: issuer)
         guard life.isRenewalOverdue(at: now.wall),
             warned.map({ now.monotonic - $0 >= .seconds(3600) }) ?? true
         else { return }
         warned = now.monotonic
         let hours = life.remaining(at: now.wall).milliseconds / 3_600_000
-        NodeProgram.say(
+        NodeProgram.writeLogLine(
             "the issuer certificate is at \(life.percentUsed(at: now.wall)) % of its lifetime and has not"
                 + " been renewed; certificates can be issued for only \(hours) h more: run mesh check to see"
                 + " how to renew it")
     }
 
     /// Returns the process at the other end of `connection`, and starts watching for its exit if necessary.
-    private func process(of connection: ServerConnection) throws(WatchProblem) -> IssuerPolicy.Process {
+    private func process(of connection: ServerConnection) throws(ProcessWatchError) -> IssuerPolicy.Process {
         let processID = connection.peer.processID
         // A watched process that hasn't exited is uniquely identified by its PID. The exception is 0, which stands for any
         // process that is invisible to this one.
@@ -196,11 +196,11 @@ final class IssuerServer: ServerConnectionDelegate {
 
     private func watch(
         _ pidfd: Int32, _ processID: Int32
-    ) throws(WatchProblem) -> IssuerPolicy.Process {
-        guard pidfd >= 0, let token = watch.watch(pidfd: pidfd) else { throw WatchProblem(errno) }
+    ) throws(ProcessWatchError) -> IssuerPolicy.Process {
+        guard pidfd >= 0, let token = watch.watch(pidfd: pidfd) else { throw ProcessWatchError(errno) }
         lastProcess += 1
         let process = IssuerPolicy.Process(number: lastProcess)
-        processes[token] = Asker(
+        processes[token] = RequestingProcess(
             process: process, processID: processID, startTime: ProcessStart.ticks(of: processID) ?? 0)
         if processID != 0 { tokens[processID] = token }
         return process
@@ -209,14 +209,14 @@ final class IssuerServer: ServerConnectionDelegate {
     // MARK: Persistence across restarts
 
     /// Saves a process's names and grants, so that they survive a restart of the issuer.
-    private func save(_ process: IssuerPolicy.Process) {
+    private func saveRights(_ process: IssuerPolicy.Process) {
         guard let asker = processes.values.first(where: { $0.process == process }),
             let rights = rights(of: asker)
         else { return }
         file.save(rights) { allRights }
     }
 
-    private func rights(of asker: Asker) -> SavedRights? {
+    private func rights(of asker: RequestingProcess) -> SavedRights? {
         let (instances, grants) = policy.rights(of: asker.process)
         guard asker.startTime > 0, !instances.isEmpty || !grants.isEmpty else { return nil }
         return SavedRights(
@@ -225,7 +225,7 @@ final class IssuerServer: ServerConnectionDelegate {
 
     private var allRights: [SavedRights] { processes.values.compactMap { rights(of: $0) } }
 
-    private func restore() {
+    private func restoreSavedRights() {
         for rights in file.read() {
             let process = try? watch(mesh_pidfd_open(rights.processID), rights.processID)
             // Check the start time after pidfd_open: if the PID still belongs to the saved process, so does the pidfd. Otherwise

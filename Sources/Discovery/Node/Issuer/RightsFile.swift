@@ -19,7 +19,7 @@ struct RightsFile {
     init(path: String) { self.path = path }
 
     /// Whether the last write succeeded.
-    var isCurrent: Bool { descriptor >= 0 }
+    var isUpToDate: Bool { descriptor >= 0 }
 
     /// Returns the rights that the previous issuer saved. If they can't be read, logs the error and returns none.
     func read() -> [SavedRights] {
@@ -28,10 +28,10 @@ struct RightsFile {
                 let bytes = try FileBytes.readPrivate(path, limit: Limits.issuerRightsBytesMaximum)
             else { return [] }
             let (rights, isTorn) = try SavedRights.read(log: bytes)
-            if isTorn { NodeProgram.say("\(path): ignoring the truncated last line") }
+            if isTorn { NodeProgram.writeLogLine("\(path): ignoring the truncated last line") }
             return rights
         } catch {
-            NodeProgram.say("discarding the contents of \(path): \(error)")
+            NodeProgram.writeLogLine("discarding the contents of \(path): \(error)")
             return []
         }
     }
@@ -45,7 +45,7 @@ struct RightsFile {
         do {
             try FileBytes.replace(path, with: bytes, isDurable: false)
         } catch {
-            return NodeProgram.say("cannot save the granted names for the next issuer: \(error)")
+            return NodeProgram.writeLogLine("cannot save the granted names for the next issuer: \(error)")
         }
         descriptor = open(path, O_WRONLY | O_APPEND | O_CLOEXEC | O_NOFOLLOW)
         byteCount = bytes.count
@@ -68,7 +68,7 @@ struct RightsFile {
         append(lines, all: all)
     }
 
-    mutating func ended(_ processID: Int32, startTime: UInt64, all: () -> [SavedRights]) {
+    mutating func recordExit(_ processID: Int32, startTime: UInt64, all: () -> [SavedRights]) {
         guard let rights = known[processID], rights.startTime == startTime else { return }
         known[processID] = nil
         append(rights.line(.ended), all: all)

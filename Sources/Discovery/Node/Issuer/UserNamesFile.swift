@@ -6,19 +6,19 @@ import Primitives
 
 struct UserNamesFile {
     private static let accountsPath = "/etc/passwd"
-    private var stamps: [DomainFiles.Stamp] = []
+    private var stamps: [DomainFiles.FileVersion] = []
     private var names = UserWorkloadRules()
 
     /// Returns the current rules. A file with an error is ignored entirely, and the error is logged.
     mutating func current() -> UserWorkloadRules {
-        let found = [UserWorkloadRules.path, UserNamesFile.accountsPath].map { DomainFiles.stamp($0) }
+        let found = [UserWorkloadRules.path, UserNamesFile.accountsPath].map { DomainFiles.fileVersion($0) }
         guard found != stamps else { return names }
         stamps = found
         let accounts = UserNamesFile.accounts(in: UserNamesFile.read(UserNamesFile.accountsPath) ?? "")
         names = UserWorkloadRules(accounts: accounts)
         guard let text = UserNamesFile.read(UserWorkloadRules.path) else { return names }
         do { names = try UserWorkloadRules(parsing: text, accounts: accounts) } catch {
-            NodeProgram.say("\(error)")
+            NodeProgram.writeLogLine("\(error)")
         }
         return names
     }
@@ -39,7 +39,9 @@ struct UserNamesFile {
     private static func read(_ path: String) -> String? {
         let file = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK)
         guard file >= 0 else {
-            if errno != ENOENT { NodeProgram.say("cannot read \(path): \(String(cString: strerror(errno)))") }
+            if errno != ENOENT {
+                NodeProgram.writeLogLine("cannot read \(path): \(String(cString: strerror(errno)))")
+            }
             return nil
         }
         defer { close(file) }
@@ -47,7 +49,7 @@ struct UserNamesFile {
         guard fstat(file, &status) == 0, status.st_uid == 0, status.st_mode & (S_IWGRP | S_IWOTH) == 0,
             status.st_size <= Limits.userNamesBytesMaximum
         else {
-            NodeProgram.say(
+            NodeProgram.writeLogLine(
                 "ignoring \(path): it must be owned by root, writable only by root, and under 1 MiB")
             return nil
         }

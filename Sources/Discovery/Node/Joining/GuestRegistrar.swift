@@ -21,7 +21,7 @@ struct GuestRegistrar {
         }
     }
 
-    func invite(
+    func createToken(
         _ proofHash: [UInt8], toRun names: [IdentityPattern], for life: MonotonicTime.Duration,
         revokes: ([UInt8]) -> Bool, at now: WallTime
     ) throws {
@@ -37,13 +37,13 @@ struct GuestRegistrar {
         try FileBytes.replace(paths.guestRegisterFile, with: register.encoded())
     }
 
-    func cancel(_ id: [UInt8]) throws(FileError) {
+    func cancelToken(_ id: [UInt8]) throws(FileError) {
         var register: GuestRegister = try GuestRegistrar.read(paths)
         register.cancel { $0 == id }
         try FileBytes.replace(paths.guestRegisterFile, with: register.encoded())
     }
 
-    func share(
+    func signSharedToken(
         _ id: [UInt8], verifier: SigningPublicKey, addresses: [SharedGuestToken.Address], at now: WallTime
     )
         throws -> SharedGuestToken
@@ -55,7 +55,7 @@ struct GuestRegistrar {
         guard signer.isRoot(of: try TrustBundle(canonical: token.bundle)) else {
             throw JoinRefusal.guestTokenEnded
         }
-        return try signer.shared(token, verifier: verifier, addresses: addresses)
+        return try signer.signSharedToken(token, verifier: verifier, addresses: addresses)
     }
 
     /// Signs a certificate for a guest with any manager's token. The request is verified again, because the node's check isn't trusted.
@@ -73,7 +73,9 @@ struct GuestRegistrar {
 
     /// Admits a guest built from commit `fbf1f80b`, which authenticates with the token's secret itself. Returns nil if `proof`
     /// doesn't belong to a guest token.
-    func admit(_ request: TrustRequest, by proof: [UInt8], revokes: ([UInt8]) -> Bool) throws -> JoinAnswer? {
+    func admitLegacyGuest(_ request: TrustRequest, by proof: [UInt8], revokes: ([UInt8]) -> Bool) throws
+        -> JoinAnswer?
+    {
         var register: GuestRegister = try GuestRegistrar.read(paths)
         // The token may have been cancelled on another host, or after this disk's backup was made.
         register.cancel(where: revokes)

@@ -12,7 +12,7 @@ struct GuestSecrets {
 
     init(_ paths: MeshPaths) { self.paths = paths }
 
-    mutating func restore() throws(FileError) { use(try read()) }
+    mutating func restore() throws(FileError) { setSecrets(try read()) }
 
     /// Saves a new secret, and drops the secrets of tokens that the issuer no longer lists.
     mutating func add(_ secret: InvitationSecret) throws(FileError) {
@@ -22,10 +22,10 @@ struct GuestSecrets {
         }
         try Directory.makePrivate(Directory.parent(of: paths.guestSecretsFile))
         try FileBytes.replace(paths.guestSecretsFile, with: GuestRegister.encoded(secrets: secrets))
-        use(secrets)
+        setSecrets(secrets)
     }
 
-    private mutating func use(_ secrets: [InvitationSecret]) {
+    private mutating func setSecrets(_ secrets: [InvitationSecret]) {
         all = Dictionary(secrets.map { ($0.opaqueDomainID, $0) }) { $1 }
     }
 

@@ -17,7 +17,7 @@ import SystemIO
 import Workloads
 
 final class GuestTokenService {
-    private struct Question {
+    private struct PendingCertification {
         var managers: Set<TopicTable.Neighbour>
         let reply: (HostAdminReply?) -> Void
     }
@@ -29,7 +29,7 @@ final class GuestTokenService {
     private var store: GuestTokenStore?
     private var exchange = GuestTokenExchange()
     private var saveRetry: Scheduled<Void>?
-    private var questions: [UInt64: Question] = [:]
+    private var questions: [UInt64: PendingCertification] = [:]
     private var lastQuestion: UInt64 = 0
     /// The time from which the node is assumed to have the domain's current policy, or stops waiting for it.
     private var caughtUpAt: MonotonicTime = .current() + .seconds(10)
@@ -67,12 +67,12 @@ final class GuestTokenService {
         let order: HostAdminRequest = .shareGuestToken(
             tokenID: secret.tokenID, verifier: secret.guestKey.publicKey,
             addresses: addresses.map { .init($0, isOfHost: announced.contains($0)) })
-        node.ask(order) { [self] reply in
+        node.askIssuer(order) { [self] reply in
             guard case .guestToken(let bytes)? = reply, let token = try? SharedGuestToken(canonical: bytes)
             else {
                 return
             }
-            node.delegate.trustIsThere()
+            node.delegate.reloadTrustBundle()
             insert(token, from: nil)
         }
     }
@@ -93,7 +93,7 @@ final class GuestTokenService {
         let secrets: [InvitationSecret] =
             store?.records.map { InvitationSecret(sessionOf: $0.verifier) } ?? []
         sessionSecrets = Dictionary(secrets.map { ($0.opaqueDomainID, $0) }) { $1 }
-        node.changeKeys()
+        node.updateListenerKeys()
     }
 
     private func save() {
@@ -112,12 +112,12 @@ final class GuestTokenService {
 
     // MARK: Neighbours
 
-    func connected(_ neighbour: TopicTable.Neighbour) {
+    func handleNeighbourConnected(_ neighbour: TopicTable.Neighbour) {
         caughtUpAt = min(caughtUpAt, .current() + .milliseconds(500))
-        offer(to: neighbour)
+        offerTokens(to: neighbour)
     }
 
-    func offer(to neighbour: TopicTable.Neighbour) {
+    func offerTokens(to neighbour: TopicTable.Neighbour) {
         guard let store, !store.records.isEmpty, let roster = node.delegate.bundle?.roster else { return }
         // Cancelled tokens are offered too, so that every host that signs a policy keeps their revocations.
         let now: WallTime = .current()
@@ -127,12 +127,12 @@ final class GuestTokenService {
         for message in GuestTokenExchange.offers(of: current) { send(message, to: neighbour) }
     }
 
-    func left(_ neighbour: TopicTable.Neighbour) {
-        exchange.left(neighbour)
-        for number in questions.keys { answered(number, nil, by: neighbour) }
+    func handleNeighbourLeft(_ neighbour: TopicTable.Neighbour) {
+        exchange.removeNeighbour(neighbour)
+        for number in questions.keys { handleManagerReply(number, nil, by: neighbour) }
     }
 
-    func received(_ message: GuestTokenMessage, from neighbour: TopicTable.Neighbour) {
+    func handle(_ message: GuestTokenMessage, from neighbour: TopicTable.Neighbour) {
         guard let store else { return }
         switch message {
         case .certify(let number, let id, let request):
@@ -140,9 +140,9 @@ final class GuestTokenService {
                 send(.certified(number: number, reply: (reply ?? .done).encoded()), to: neighbour)
             }
             guard let token = store.record(id) else { return reply(nil) }
-            node.ask(.certifyGuest(token: token.encoded, request: request), reply)
+            node.askIssuer(.certifyGuest(token: token.encoded, request: request), reply)
         case .certified(let number, let reply):
-            answered(number, try? HostAdminReply(canonical: reply), by: neighbour)
+            handleManagerReply(number, try? HostAdminReply(canonical: reply), by: neighbour)
         case .offer, .fetch, .part:
             switch exchange.receive(message, from: neighbour, store) {
             case .reply(let messages): for message in messages { send(message, to: neighbour) }
@@ -159,11 +159,11 @@ final class GuestTokenService {
 
     /// Runs `body` once the node has had time to fetch the current policy after startup, because its saved state may predate a
     /// token's cancellation.
-    func afterCatchingUp(_ body: @escaping () -> Void) {
+    func afterPolicySync(_ body: @escaping () -> Void) {
         guard MonotonicTime.current() < caughtUpAt, node.delegate.hosts.contains(where: { !$0.isOwn }) else {
             return body()
         }
-        node.eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(100)) { self.afterCatchingUp(body) }
+        node.eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(100)) { self.afterPolicySync(body) }
     }
 
     /// Verifies a guest's join request and obtains its certificate from a manager.
@@ -171,7 +171,7 @@ final class GuestTokenService {
     /// - Parameter reply: receives the response, or nil if the request is malformed.
     func admit(_ message: [UInt8], in session: InvitationSecret, then reply: @escaping (GuestAnswer?) -> Void)
     {
-        afterCatchingUp { [self] in
+        afterPolicySync { [self] in
             guard let request = try? GuestRequest(canonical: message), let bundle = node.delegate.bundle,
                 let token = token(of: session, bundle)
             else { return reply(nil) }
@@ -205,13 +205,13 @@ final class GuestTokenService {
     private func certify(
         _ request: GuestRequest, by token: SharedGuestToken, then reply: @escaping (HostAdminReply?) -> Void
     ) {
-        node.ask(.certifyGuest(token: token.encoded, request: request.encoded)) { [self] own in
+        node.askIssuer(.certifyGuest(token: token.encoded, request: request.encoded)) { [self] own in
             if case .certificate? = own { return reply(own) }
             let managers: [TopicTable.Neighbour] = node.connectedManagers
             guard !managers.isEmpty, questions.count < Self.questionsMaximum else { return reply(own) }
             lastQuestion += 1
             let number: UInt64 = lastQuestion
-            questions[number] = Question(managers: Set(managers), reply: reply)
+            questions[number] = PendingCertification(managers: Set(managers), reply: reply)
             node.eventLoop.assumeIsolated().scheduleTask(in: .seconds(5)) {
                 self.questions.removeValue(forKey: number)?.reply(nil)
             }
@@ -222,7 +222,9 @@ final class GuestTokenService {
         }
     }
 
-    private func answered(_ number: UInt64, _ reply: HostAdminReply?, by manager: TopicTable.Neighbour) {
+    private func handleManagerReply(
+        _ number: UInt64, _ reply: HostAdminReply?, by manager: TopicTable.Neighbour
+    ) {
         guard questions[number]?.managers.remove(manager) != nil else { return }
         let isCertificate: Bool = if case .certificate? = reply { true } else { false }
         if isCertificate || questions[number]?.managers.isEmpty == true {

@@ -52,55 +52,59 @@ struct HostRegistrar {
         _ order: HostAdminRequest, _ domain: IssuerDomain, _ revokes: ([UInt8]) -> Bool, at now: Now
     ) throws -> HostAdminReply {
         switch order {
-        case .renewal: return renewal(of: domain, at: now.wall)
-        case .operating: return try operating(domain, revokes, isUrgent: false, at: now)
+        case .renewal: return renewalRequest(of: domain, at: now.wall)
+        case .operating: return try obtainOperatingCertificates(domain, revokes, isUrgent: false, at: now)
         case .offer:
-            try managers.nameOwnRoot(domain)
-            return try managers.offer(of: domain).map { .request($0) } ?? .done
+            try managers.recordOwnRootIfNeeded(domain)
+            return try managers.rootOffer(of: domain).map { .request($0) } ?? .done
         case .take(let bytes):
             let certificate = try Certificate(canonical: bytes)
             if certificate.kind == .issuer {
-                try take(certificate, domain)
+                try installIssuerCertificate(certificate, domain)
             } else {
-                try keys.take(certificate, domain)
+                try keys.installCertificate(certificate, domain)
             }
-        case .learn(let statements, let takeovers): try managers.learn(statements, takeovers: takeovers)
-        case .confirm(let code): managers.confirm(code)
+        case .learn(let statements, let takeovers):
+            try managers.applyStatements(statements, takeovers: takeovers)
+        case .confirm(let code): managers.confirmTakeover(code)
         case .takeOver:
             try managers.takeOver(domain)
-            return try operating(try DomainFiles.issuer(in: paths, at: now), revokes, isUrgent: true, at: now)
-        case .end(let roots, let host, let keys): try managers.end(roots, of: host, keeping: keys, domain)
+            return try obtainOperatingCertificates(
+                try DomainFiles.loadIssuerDomain(in: paths, at: now), revokes, isUrgent: true, at: now)
+        case .end(let roots, let host, let keys):
+            try managers.removeRoots(roots, of: host, keeping: keys, domain)
         case .renew(let request, let shown):
             // A host that isn't a manager ignores the request. Neighbors ask every host, because they don't know which one will answer.
             guard let signer = HostSigner(domain, at: now.wall) else { break }
             return try renew(
                 request, shown: shown.flatMap { try? Certificate(canonical: $0) }, signer, revokes, at: now)
         case .shareGuestToken(let id, let verifier, let addresses):
-            let token = try guests(domain, at: now).share(
+            let token = try makeGuestRegistrar(domain, at: now).signSharedToken(
                 id, verifier: verifier, addresses: addresses, at: now.wall)
             return .guestToken(token.encoded)
         case .certifyGuest(let token, let request):
-            let certificate: Certificate = try guests(domain, at: now).certify(
+            let certificate: Certificate = try makeGuestRegistrar(domain, at: now).certify(
                 GuestRequest(canonical: request), by: SharedGuestToken(canonical: token), revokes: revokes,
                 at: now.wall)
             return .certificate(certificate.encoded)
         case .invite, .admit, .remove, .promote, .endInvitations, .inviteGuests, .cancelGuests:
             guard let signer = HostSigner(domain, at: now.wall) else { throw JoinRefusal.noManager }
-            return try manage(order, signer, revokes, at: now)
+            return try handleManagerRequest(order, signer, revokes, at: now)
         }
         return .done
     }
 
-    private func guests(_ domain: IssuerDomain, at now: Now) throws(JoinRefusal) -> GuestRegistrar {
+    private func makeGuestRegistrar(_ domain: IssuerDomain, at now: Now) throws(JoinRefusal) -> GuestRegistrar
+    {
         guard let signer = HostSigner(domain, at: now.wall) else { throw .noManagerForGuests }
         return GuestRegistrar(paths: paths, signer: signer)
     }
 
-    private mutating func manage(
+    private mutating func handleManagerRequest(
         _ order: HostAdminRequest, _ signer: HostSigner, _ revokes: ([UInt8]) -> Bool, at now: Now
     ) throws -> HostAdminReply {
         let domain = signer.domain
-        var register = try register ?? read(at: now)
+        var register = try register ?? readRegister(at: now)
         defer { self.register = register }
         let guests = GuestRegistrar(paths: paths, signer: signer)
         switch order {
@@ -111,8 +115,8 @@ struct HostRegistrar {
                 at: now.monotonic)
             try save(invitationsOf: register, at: now)
         case .inviteGuests(let proof, let names, let life):
-            try guests.invite(proof, toRun: names, for: life, revokes: revokes, at: now.wall)
-        case .cancelGuests(let id): try guests.cancel(id)
+            try guests.createToken(proof, toRun: names, for: life, revokes: revokes, at: now.wall)
+        case .cancelGuests(let id): try guests.cancelToken(id)
         case .endInvitations:
             register.expireAllInvitations(at: now.monotonic)
             try save(invitationsOf: register, at: now)
@@ -120,7 +124,7 @@ struct HostRegistrar {
             if let refusal = JoinRefusal.forClockSkew(spec.time, at: now.wall) { throw refusal }
             let request = try TrustRequest(canonical: spec.request)
             if !register.hasInvitation(proof),
-                let answer = try guests.admit(request, by: proof, revokes: revokes)
+                let answer = try guests.admitLegacyGuest(request, by: proof, revokes: revokes)
             {
                 return .admitted(answer)
             }
@@ -179,36 +183,40 @@ struct HostRegistrar {
     private mutating func renew(
         _ bytes: [UInt8], shown: Certificate?, _ signer: HostSigner, _ revokes: ([UInt8]) -> Bool, at now: Now
     ) throws -> HostAdminReply {
-        let register = try register ?? read(at: now)
+        let register = try register ?? readRegister(at: now)
         self.register = register
         guard let request = try? PolicyKeyRequest(canonical: bytes) else {
             let request = try TrustRequest(canonical: bytes)
-            try HostRegistrar.refuse([request.issuerKey], revokes)
-            let shown = signer.trusted(shown, of: request.issuerKey)
+            try HostRegistrar.checkNotRevoked([request.issuerKey], revokes)
+            let shown = signer.trustedCertificate(shown, of: request.issuerKey)
             let host = try signer.host(showing: shown) ?? register.host(of: request)
-            return signer.isTurn(after: shown) ? .certificate(try signer.certificate(host).encoded) : .done
+            return signer.mayRenewNow(after: shown)
+                ? .certificate(try signer.certificate(host).encoded) : .done
         }
         guard request.domain == signer.domain.bundle.id, let host = request.host else {
             return .refused("the request is for another trust domain, or has no host name")
         }
-        try HostRegistrar.refuse([request.key, host], revokes)
+        try HostRegistrar.checkNotRevoked([request.key, host], revokes)
         if request.kind == .root {
-            guard let issuer = signer.trusted(shown, of: host), let root = request.former, root.kind == .root,
+            guard let issuer = signer.trustedCertificate(shown, of: host), let root = request.former,
+                root.kind == .root,
                 root.signingKey == request.key
             else { return .refused("the offered root certificate doesn't belong to the requesting host") }
             let isInvited = register.hosts.contains { $0.key == host && $0.mayManage }
-            try managers.consider(
-                ManagerRegistrar.Offer(root: root, issuer: issuer), isInvited: isInvited, signer.domain)
+            try managers.handleRootOffer(
+                ManagerRegistrar.OfferedRoot(root: root, issuer: issuer), isInvited: isInvited, signer.domain)
             return .done
         }
         if !signer.mayOperate(request) { _ = try register.host(of: request) }
-        return signer.isTurn(after: request.former)
+        return signer.mayRenewNow(after: request.former)
             ? .certificate(try signer.certificate(request).encoded) : .done
     }
 
     /// Throws if any of the keys is revoked. The register can't be relied on, because it still lists hosts that another manager
     /// has removed.
-    private static func refuse(_ keys: [SigningPublicKey], _ revokes: ([UInt8]) -> Bool) throws(JoinRefusal) {
+    private static func checkNotRevoked(_ keys: [SigningPublicKey], _ revokes: ([UInt8]) -> Bool)
+        throws(JoinRefusal)
+    {
         guard !keys.contains(where: { revokes($0.keyID) }) else { throw .removed }
     }
 
@@ -219,29 +227,31 @@ struct HostRegistrar {
     /// don't know their roots.
     ///
     /// - Parameter isUrgent: whether a manager signs immediately instead of waiting for another one.
-    private mutating func operating(
+    private mutating func obtainOperatingCertificates(
         _ domain: IssuerDomain, _ revokes: ([UInt8]) -> Bool, isUrgent: Bool, at now: Now
     ) throws -> HostAdminReply {
         if domain.rootKey != nil, !isUrgent {
-            let register = try register ?? read(at: now)
+            let register = try register ?? readRegister(at: now)
             self.register = register
             guard !register.hosts.isEmpty || !domain.bundle.roster.statements.isEmpty else { return .done }
         }
         for _ in 0..<2 {
-            guard let bytes = try keys.request(for: domain, revokes: revokes, at: now.wall) else { break }
+            guard let bytes = try keys.certificateRequest(for: domain, revokes: revokes, at: now.wall) else {
+                break
+            }
             let request = try PolicyKeyRequest(canonical: bytes)
             guard let signer = HostSigner(domain, at: now.wall),
                 isUrgent || domain.rootKey != nil
-                    || request.former != nil && signer.isTurn(after: request.former)
+                    || request.former != nil && signer.mayRenewNow(after: request.former)
             else { return .request(bytes) }
-            try keys.take(try signer.certificate(request), domain)
+            try keys.installCertificate(try signer.certificate(request), domain)
         }
         return .done
     }
 
     /// Returns a renewal request for the issuer certificate once half of its lifetime has passed. A manager that gets no response
     /// renews its own (`IssuerDomain.needsRenewal`).
-    private func renewal(of domain: IssuerDomain, at now: WallTime) -> HostAdminReply {
+    private func renewalRequest(of domain: IssuerDomain, at now: WallTime) -> HostAdminReply {
         let certificate = domain.issuerCertificate
         guard domain.rootKey == nil, !certificate.isGuest,
             domain.bundle.isDueForRenewal(certificate, at: now), let name = certificate.hostName
@@ -251,7 +261,7 @@ struct HostRegistrar {
     }
 
     /// Installs a renewed issuer certificate. It must be signed by an active root of the local trust bundle, whoever delivered it.
-    private func take(_ next: Certificate, _ domain: IssuerDomain) throws(FileError) {
+    private func installIssuerCertificate(_ next: Certificate, _ domain: IssuerDomain) throws(FileError) {
         let current = domain.issuerCertificate
         guard next.kind == .issuer, next.signingKey == domain.issuerKey.publicKey,
             next.subject == current.subject, next.trustDomain == domain.bundle.trustDomain,
@@ -265,10 +275,10 @@ struct HostRegistrar {
             next.notAfter > current.notAfter && next.notBefore > current.notBefore + .seconds(1)
         guard isNewer || domain.bundle.roster.mayForgetRootSoon(current.issuerKeyID) else { return }
         try FileBytes.replace(certificatePath, with: next.encoded)
-        NodeProgram.say("renewed the issuer certificate")
+        NodeProgram.writeLogLine("renewed the issuer certificate")
     }
 
-    private func read(at now: Now) throws -> HostRegister {
+    private func readRegister(at now: Now) throws -> HostRegister {
         var register = HostRegister()
         if let bytes = try FileBytes.readPrivate(path, limit: Limits.hostsFileBytesMaximum) {
             do { register = try HostRegister(canonical: bytes) } catch {
@@ -281,7 +291,7 @@ struct HostRegistrar {
             if let bytes { try register.load(invitations: bytes, in: Now.boot, at: now) }
         } catch {
             // Continue without the invitations, because join tokens can be recreated and the joined hosts matter more.
-            NodeProgram.say(
+            NodeProgram.writeLogLine(
                 "cannot read \(invitationsPath), so its join tokens are no longer valid: \(error)")
         }
         return register

@@ -19,7 +19,7 @@ struct HostSigner {
     }
 
     /// Returns `shown` if it is the certificate of this host issuer key and the domain currently trusts it, and otherwise nil.
-    func trusted(_ shown: Certificate?, of issuer: SigningPublicKey) -> Certificate? {
+    func trustedCertificate(_ shown: Certificate?, of issuer: SigningPublicKey) -> Certificate? {
         guard let shown, shown.kind == .issuer, !shown.isGuest, shown.signingKey == issuer,
             now < shown.notAfter + Limits.peerClockSkew,
             domain.bundle.root(of: shown) != nil
@@ -52,7 +52,7 @@ struct HostSigner {
 
     /// Returns whether this manager should renew `former` now. The root that signed it and the first host's root get some time to
     /// do so first.
-    func isTurn(after former: Certificate?) -> Bool {
+    func mayRenewNow(after former: Certificate?) -> Bool {
         guard let former, domain.rootKey == nil, domain.bundle.root(of: former) != nil else { return true }
         let roster: ManagerRoster = domain.bundle.roster
         return former.issuerKeyID == root.publicKey.keyID
@@ -76,7 +76,7 @@ struct HostSigner {
 
     func isRoot(of bundle: TrustBundle) -> Bool { bundle.roster.isActive(root.publicKey.keyID) }
 
-    func shared(
+    func signSharedToken(
         _ token: GuestRegister.Token, verifier: SigningPublicKey, addresses: [SharedGuestToken.Address]
     )
         throws -> SharedGuestToken

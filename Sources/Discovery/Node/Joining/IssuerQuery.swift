@@ -13,7 +13,7 @@ final class IssuerQuery {
     private var timer: Scheduled<Void>?
     private var completion: ((HostAdminReply?) -> Void)?
 
-    /// Creates a request, which `ask` sends.
+    /// Creates a request, which `send` sends.
     ///
     /// - Parameter completion: called once with the response, or with nil on timeout. Not called after `cancel`.
     init(
@@ -34,7 +34,7 @@ final class IssuerQuery {
         }
     }
 
-    func ask() {
+    func send() {
         timer = eventLoop.assumeIsolated().scheduleTask(in: .seconds(10)) { self.finish(nil) }
         socket.start()
     }

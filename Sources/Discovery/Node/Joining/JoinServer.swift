@@ -50,7 +50,7 @@ final class JoinServer {
     /// Starts accepting joins with `secret`. Returns after the secret has been saved to disk.
     ///
     /// - Parameter duration: the invitation's lifetime, or nil for a guest token, whose lifetime only the issuer checks.
-    func expect(_ secret: InvitationSecret, for duration: MonotonicTime.Duration?, at now: Now)
+    func addInvitation(_ secret: InvitationSecret, for duration: MonotonicTime.Duration?, at now: Now)
         throws(FileError)
     {
         guard let duration else { return try guestSecrets.add(secret) }
@@ -64,9 +64,9 @@ final class JoinServer {
     }
 
     /// Marks an invitation as fully used, and removes its secret from the disk.
-    private func useUp(_ secret: InvitationSecret) {
+    private func markUsedUp(_ secret: InvitationSecret) {
         invitations[secret.opaqueDomainID]?.isUsedUp = true
-        tidy()
+        pruneSavedSecrets()
     }
 
     // MARK: Persistence
@@ -80,10 +80,10 @@ final class JoinServer {
                     secret: saved.secret, until: saved.end.time(in: Now.boot, at: now))
             }
         } catch { logger.error("earlier join tokens are no longer valid: \(error)") }
-        tidy()
+        pruneSavedSecrets()
     }
 
-    private func tidy() {
+    private func pruneSavedSecrets() {
         do throws(FileError) { try save(at: Now.current()) } catch { logger.error("\(error)") }
     }
 
@@ -94,7 +94,7 @@ final class JoinServer {
         guard let next = open.map(\.until).min() else { return try FileBytes.remove(file) }
         timer = eventLoop.assumeIsolated().scheduleTask(
             in: .nanoseconds(Int64(clamping: (next - now.monotonic).nanoseconds))
-        ) { self.tidy() }
+        ) { self.pruneSavedSecrets() }
         try Directory.makePrivate(Directory.parent(of: file))
         let saved = open.map {
             SavedInvitation($0.secret, until: InvitationExpiry($0.until, in: Now.boot, at: now))
@@ -110,14 +110,14 @@ final class JoinServer {
     }
 
     /// Serves a connection whose first handshake message identifies an invitation or guest token and has a valid tag.
-    func take(_ socket: Int32, _ flight: FirstFlight, guests: GuestTokenService) {
+    func serveConnection(_ socket: Int32, _ flight: FirstFlight, guests: GuestTokenService) {
         let place: TrustDomainID = flight.preamble.domain
         let connection: JoinConnection
         if let secret = invitations[place]?.secret {
             connection = JoinConnection(secret, logger: logger) { self.admit($0, by: secret, then: $1) }
         } else if let secret = guestSecrets.all[place] {
             connection = JoinConnection(secret, logger: logger) { request, reply in
-                guests.afterCatchingUp { self.admit(request, by: secret, then: reply) }
+                guests.afterPolicySync { self.admit(request, by: secret, then: reply) }
             }
         } else if let secret = guests.sessionSecrets[place] {
             connection = JoinConnection(secret, logger: logger) { request, reply in
@@ -145,12 +145,12 @@ final class JoinServer {
             switch $0 {
             case .admitted(let given, let isLast)?:
                 answer = given
-                if isLast { self.useUp(secret) }
+                if isLast { self.markUsedUp(secret) }
             case .refused(let reason)?: answer = .refused(reason)
             default:
                 answer = .refused("the inviting host's issuer is not responding; run mesh check on that host")
             }
             reply((answer, answer.encoded()))
-        }.ask()
+        }.send()
     }
 }

@@ -19,14 +19,14 @@ import Workloads
 
 struct ManagerRegistrar {
     /// A root that a neighbour has offered, with the certificate of that host's issuer.
-    struct Offer {
+    struct OfferedRoot {
         let root: Certificate
         let issuer: Certificate
     }
 
     private let paths: MeshPaths
     /// The roots that other hosts have offered, keyed by host name.
-    private(set) var offers: [String: Offer] = [:]
+    private(set) var offers: [String: OfferedRoot] = [:]
     /// The codes of the takeovers that an operator has confirmed on this host.
     private var confirmed: Set<String> = []
 
@@ -36,7 +36,7 @@ struct ManagerRegistrar {
 
     /// Returns a signed request that offers this host's root to the managers. Returns nil if this host is already a manager or
     /// may not run all workloads, or if the domain's root is offline.
-    func offer(of domain: IssuerDomain) throws -> [UInt8]? {
+    func rootOffer(of domain: IssuerDomain) throws -> [UInt8]? {
         guard domain.activeRoot == nil, domain.bundle.isLocal,
             domain.issuerCertificate.names.contains(.everything)
         else { return nil }
@@ -48,9 +48,9 @@ struct ManagerRegistrar {
     }
 
     /// Adds a statement that identifies this host's root if none does, as happens to the first host after a root rotation.
-    func nameOwnRoot(_ domain: IssuerDomain) throws {
+    func recordOwnRootIfNeeded(_ domain: IssuerDomain) throws {
         guard !domain.bundle.roster.statements.isEmpty, let own = try ownAdmission(domain) else { return }
-        try write([own], isOwn: true)
+        try addToBundle([own], isOwn: true)
     }
 
     /// Returns a statement in which the first host identifies its own root, so that another manager can remove it. Returns nil if
@@ -78,7 +78,7 @@ struct ManagerRegistrar {
     func takeOver(_ domain: IssuerDomain) throws {
         guard domain.activeRoot == nil else { return }
         let (key, root) = try ownRoot(domain)
-        try write(
+        try addToBundle(
             [try ManagerRegistrar.statement(.takeover, root, domain.issuerCertificate, by: key)], isOwn: true)
     }
 
@@ -88,7 +88,7 @@ struct ManagerRegistrar {
     /// there is room.
     ///
     /// - Parameter isInvited: whether the host's invitation made it a manager.
-    mutating func consider(_ offer: Offer, isInvited: Bool, _ domain: IssuerDomain) throws {
+    mutating func handleRootOffer(_ offer: OfferedRoot, isInvited: Bool, _ domain: IssuerDomain) throws {
         let roster = domain.bundle.roster
         let id = offer.root.signingKey.keyID
         guard let name = offer.issuer.hostName, offer.issuer.names.contains(.everything),
@@ -104,16 +104,18 @@ struct ManagerRegistrar {
         try sign(.standby, offer, domain)
     }
 
-    func sign(_ kind: ManagerStatement.Kind, _ offer: Offer, _ domain: IssuerDomain) throws {
+    func sign(_ kind: ManagerStatement.Kind, _ offer: OfferedRoot, _ domain: IssuerDomain) throws {
         guard let key = domain.activeRoot else { return }
         let statement = try ManagerRegistrar.statement(kind, offer.root, offer.issuer, by: key)
-        try write([try ownAdmission(domain), statement].compactMap { $0 }, isOwn: true)
+        try addToBundle([try ownAdmission(domain), statement].compactMap { $0 }, isOwn: true)
     }
 
     /// Signs the removal of these roots. The statements that they have signed so far stay valid.
     ///
     /// - Parameter keys: the IDs of the keys whose certificates from these roots also stay valid.
-    func end(_ roots: [[UInt8]], of name: String, keeping keys: [[UInt8]], _ domain: IssuerDomain) throws {
+    func removeRoots(_ roots: [[UInt8]], of name: String, keeping keys: [[UInt8]], _ domain: IssuerDomain)
+        throws
+    {
         guard let key = domain.activeRoot else { throw JoinRefusal.noManager }
         let roster = domain.bundle.roster
         let statements: [ManagerStatement] = try roots.compactMap { id in
@@ -129,16 +131,16 @@ struct ManagerRegistrar {
                 .removal, root: root, host: named?.host ?? name,
                 hostKeyID: named?.hostKeyID ?? [UInt8](repeating: 0, count: 16), kept: kept, signedBy: key)
         }
-        try write(statements, isOwn: true)
+        try addToBundle(statements, isOwn: true)
     }
 
-    mutating func confirm(_ code: String) { confirmed.insert(code) }
+    mutating func confirmTakeover(_ code: String) { confirmed.insert(code) }
 
     /// Verifies the manager statements that a neighbour has sent, and adds the valid ones to the trust bundle.
     ///
     /// - Parameter takeovers: the IDs of the takeovers that the node accepts because no manager is reachable.
-    func learn(_ offered: [[UInt8]], takeovers: [[UInt8]]) throws {
-        try write(offered.compactMap { try? ManagerStatement(canonical: $0) }) { statement, roster in
+    func applyStatements(_ offered: [[UInt8]], takeovers: [[UInt8]]) throws {
+        try addToBundle(offered.compactMap { try? ManagerStatement(canonical: $0) }) { statement, roster in
             confirmed.contains(statement.confirmationCode)
                 || takeovers.contains(statement.id)
                     && roster.standbys.contains { $0.subject == statement.subject }
@@ -155,13 +157,13 @@ struct ManagerRegistrar {
     /// Adds statements to the trust bundle on disk.
     ///
     /// - Parameter isOwn: whether this host signed them, in which case it is an error if any can't be added.
-    private func write(
+    private func addToBundle(
         _ statements: [ManagerStatement], isOwn: Bool = false,
         accepts: (ManagerStatement, ManagerRoster) -> Bool = { _, _ in true }
     ) throws {
         let lock = try DomainFiles.lock(paths)
         defer { close(lock) }
-        guard let bundle = try DomainFiles.published(in: paths)?.bundle else { return }
+        guard let bundle = try DomainFiles.readPublicData(in: paths)?.bundle else { return }
         let next = try bundle.applying(statements, accepts: accepts)
         let held = Set(next.roster.statements.map(\.id))
         guard !isOwn || statements.allSatisfy({ held.contains($0.id) }) else { throw JoinRefusal.rosterFull }
@@ -170,6 +172,6 @@ struct ManagerRegistrar {
         let mode: mode_t = RuntimeDirectory(paths: paths).isShared ? 0o644 : 0o600
         try FileBytes.replace(paths.trustBundleFile, with: next.encoded, mode: mode)
         let names = next.roster.managers.map(\.host).joined(separator: ", ")
-        NodeProgram.say("trust bundle updated to version \(next.sequence); managers: \(names)")
+        NodeProgram.writeLogLine("trust bundle updated to version \(next.sequence); managers: \(names)")
     }
 }

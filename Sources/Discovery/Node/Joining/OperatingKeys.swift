@@ -41,7 +41,7 @@ struct OperatingKeys {
     }
 
     /// Returns a signed request for a certificate that is missing or past half of its lifetime, or nil if none is needed.
-    func request(
+    func certificateRequest(
         for domain: IssuerDomain, revokes: ([UInt8]) -> Bool, at now: WallTime
     ) throws(FileError) -> [UInt8]? {
         let issuer = domain.issuerKey.publicKey
@@ -70,7 +70,7 @@ struct OperatingKeys {
     }
 
     /// Installs a certificate. It must be for a local key and signed by an active root of the trust bundle, whoever delivered it.
-    func take(_ next: Certificate, _ domain: IssuerDomain) throws(FileError) {
+    func installCertificate(_ next: Certificate, _ domain: IssuerDomain) throws(FileError) {
         guard let location = locations.first(where: { $0.kind == next.kind }) else { return }
         let isNew = try OperatingKeys.key(location.key)?.publicKey != next.signingKey
         let expected = isNew ? try OperatingKeys.key(location.nextKey)?.publicKey : next.signingKey

@@ -62,7 +62,7 @@ final class CallDispatcher: ServerConnectionDelegate {
     ///
     /// - Returns: the data that a relay needs to recognize its connections, or nil if the key was already registered.
     @discardableResult
-    func answers(
+    func registerKey(
         _ process: Int32, _ topic: TopicID, _ key: X25519PublicKey, of instance: InstanceID
     ) -> RelayedCallee? {
         let now = MonotonicTime.current()
@@ -78,20 +78,20 @@ final class CallDispatcher: ServerConnectionDelegate {
     }
 
     /// The data that a relay needs to recognize connections to each sidecar on this host.
-    var relayed: [RelayedCallee] {
+    var relayedCallees: [RelayedCallee] {
         callees.values.flatMap(\.keys).map {
             RelayedCallee(topic: $0.topic, tagKey: $0.tagKey, instance: $0.instance)
         }
     }
 
     /// Records that a process is waiting for the callback connection with this number.
-    func awaits(_ process: Int32, _ number: CallbackID) {
+    func expectCallback(_ process: Int32, _ number: CallbackID) {
         let now = MonotonicTime.current()
         awaiting = awaiting.filter { now < $0.value.until }
         awaiting[number] = (process, now + Limits.callBackDuration)
     }
 
-    func ended(_ process: Int32) {
+    func removeProcess(_ process: Int32) {
         guard let callee = callees.removeValue(forKey: process), callee.connection != nil else { return }
         changed()
     }
@@ -105,7 +105,7 @@ final class CallDispatcher: ServerConnectionDelegate {
     /// Passes a connection to the sidecar that it is for, with its first handshake message still unread.
     ///
     /// - Returns: false if no sidecar on this host matches.
-    func pass(_ socket: Int32, _ flight: FirstFlight) -> Bool {
+    func handOver(_ socket: Int32, _ flight: FirstFlight) -> Bool {
         let callee = callees.values.first { callee in
             callee.connection != nil
                 && callee.keys.contains {
@@ -113,14 +113,14 @@ final class CallDispatcher: ServerConnectionDelegate {
                 }
         }
         guard let connection = callee?.connection else { return false }
-        if connection.pass(socket) { close(socket) } else { Socket.abort(socket) }
+        if connection.handOver(socket) { close(socket) } else { Socket.abort(socket) }
         return true
     }
 
     /// Passes a callback connection to the sidecar that requested it, or aborts it if there is none.
-    func pass(_ socket: Int32, _ number: CallbackID) {
+    func handOver(_ socket: Int32, _ number: CallbackID) {
         let connection = awaiting.removeValue(forKey: number).flatMap { callees[$0.process]?.connection }
-        guard let connection, connection.pass(socket) else { return Socket.abort(socket) }
+        guard let connection, connection.handOver(socket) else { return Socket.abort(socket) }
         close(socket)
     }
 
@@ -145,7 +145,7 @@ final class CallDispatcher: ServerConnectionDelegate {
 
 extension ServerConnection {
     /// Sends a descriptor to the connected sidecar. Returns false if the sidecar has disconnected or isn't reading.
-    fileprivate func pass(_ descriptor: Int32) -> Bool {
+    fileprivate func handOver(_ descriptor: Int32) -> Bool {
         withSocket { Socket.sendDescriptor(descriptor, over: $0) } ?? false
     }
 }

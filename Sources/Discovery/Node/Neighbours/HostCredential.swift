@@ -36,12 +36,12 @@ final class HostCredential {
         self.eventLoop = eventLoop
         self.arrived = arrived
         client = IssuerClient(path: paths.issuerSocket, eventLoop: eventLoop)
-        instance = InstanceID(HostCredential.random(16))!
+        instance = InstanceID(HostCredential.randomBytes(16))!
     }
 
     /// Requests a certificate, and retries until that succeeds, because the issuer may still be creating the domain.
     func renew() {
-        guard let host = hostName() else { return retry("the issuer has no certificate yet") }
+        guard let host = hostName() else { return scheduleRetry("the issuer has no certificate yet") }
         let staticKey = X25519KeyPair(secret: .random())
         let signingKey = SigningKeyPair(seed: .random())
         let request = IssuerRequest(
@@ -51,9 +51,9 @@ final class HostCredential {
             executableDigest: nil)
         client.request(request, signedBy: signingKey) { [unowned self] result in
             switch result {
-            case .failure(let error): retry("\(error)")
+            case .failure(let error): scheduleRetry("\(error)")
             case .success(let issued):
-                take(
+                adopt(
                     Credential(
                         certificate: issued.chain.leaf, chain: [issued.chain.issuer],
                         bundle: issued.bundle, staticKey: staticKey, signingKey: signingKey,
@@ -62,31 +62,31 @@ final class HostCredential {
         }
     }
 
-    private func take(_ credential: Credential) {
+    private func adopt(_ credential: Credential) {
         delay = Limits.seedDelayMinimum
         lastProblem = ""
         current = credential
-        watch(credential.lifetime)
+        scheduleRenewalCheck(credential.lifetime)
         arrived(credential)
     }
 
     /// Polls the wall clock until renewal is due, because timers don't follow clock jumps or a system suspend.
-    private func watch(_ life: CertificateLifetime) {
+    private func scheduleRenewalCheck(_ life: CertificateLifetime) {
         let left: MonotonicTime.Duration = Now.current().wall.duration(until: life.midpoint)
-        later(min(max(left, life.retryDelay), HostCredential.lookInterval)) {
+        schedule(min(max(left, life.retryDelay), HostCredential.lookInterval)) {
             let now: WallTime = Now.current().wall
-            if now >= life.renewalTime(at: now) { self.renew() } else { self.watch(life) }
+            if now >= life.renewalTime(at: now) { self.renew() } else { self.scheduleRenewalCheck(life) }
         }
     }
 
-    private func retry(_ problem: String) {
+    private func scheduleRetry(_ problem: String) {
         if problem != lastProblem { logger.notice("cannot get a host certificate: \(problem)") }
         lastProblem = problem
-        later(delay, renew)
+        schedule(delay, renew)
         delay = min(delay * 2, HostCredential.lookInterval)
     }
 
-    private func later(_ duration: MonotonicTime.Duration, _ task: @escaping () -> Void) {
+    private func schedule(_ duration: MonotonicTime.Duration, _ task: @escaping () -> Void) {
         timer?.cancel()
         timer = eventLoop.assumeIsolated().scheduleTask(
             in: .nanoseconds(Int64(clamping: duration.nanoseconds)), task)
@@ -102,10 +102,10 @@ final class HostCredential {
         return host
     }
 
-    static func ephemeral() -> X25519KeyPair { X25519KeyPair(secret: .random()) }
+    static func makeEphemeralKey() -> X25519KeyPair { X25519KeyPair(secret: .random()) }
 
     /// Returns `count` bytes from the system's random number generator.
-    static func random(_ count: Int) -> [UInt8] {
+    static func randomBytes(_ count: Int) -> [UInt8] {
         var generator = SystemRandomNumberGenerator()
         return (0..<count).map { _ in UInt8.random(in: .min ... .max, using: &generator) }
     }

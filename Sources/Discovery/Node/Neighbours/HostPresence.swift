@@ -24,7 +24,7 @@ final class HostPresence {
     private var announced: MonotonicTime?
     private var timer: Scheduled<Void>?
     /// The topics to which this host's sidecars subscribe.
-    private var topics = HostTopics()
+    private var topics = HostTopicFilter()
     /// The packed IDs of the latest announcements of the hosts that this host reports as missing. See `KnownHost.missedKey`.
     private var missed: [UInt8] = []
     private var topicWords = TokenBucket(burst: Limits.topicWordsBurst, perSecond: Limits.topicWordsPerSecond)
@@ -48,7 +48,7 @@ final class HostPresence {
         self.tell = tell
     }
 
-    func use(_ credential: Credential) {
+    func setCredential(_ credential: Credential) {
         self.credential = credential
         announced = nil
         announceIfDue()
@@ -59,7 +59,7 @@ final class HostPresence {
     /// - Parameters:
     ///   - listening: returns the endpoints to which the node's sockets are bound.
     ///   - advertised: the endpoints to announce instead of the host's own addresses, unless empty.
-    func look(_ listening: @escaping () -> [Endpoint], _ advertised: [Endpoint]) {
+    func monitorAddresses(_ listening: @escaping () -> [Endpoint], _ advertised: [Endpoint]) {
         timer?.cancel()
         let found = listening()
         let reached =
@@ -72,16 +72,16 @@ final class HostPresence {
             announced = nil
             tell(.reachable(endpoints))
         }
-        lookAtKeys()
+        checkOperatingKeys()
         looked()
         timer = eventLoop.assumeIsolated().scheduleTask(
             in: .nanoseconds(Int64(Limits.addressCheckInterval.nanoseconds))
-        ) { self.look(listening, advertised) }
+        ) { self.monitorAddresses(listening, advertised) }
     }
 
     /// Announces the host again if its operator or policy keys have changed. When a manager is removed, the keys that hosts have
     /// announced stay valid.
-    func lookAtKeys() {
+    func checkOperatingKeys() {
         let keyIDs = operatingKeyIDs()
         if keyIDs != self.keyIDs {
             self.keyIDs = keyIDs
@@ -103,12 +103,12 @@ final class HostPresence {
     }
 
     /// Announces a change of the topics to which this host's sidecars subscribe.
-    func listen(to topics: HostTopics) {
+    func announceSubscriptions(to topics: HostTopicFilter) {
         self.topics = topics
         announceSoon()
     }
 
-    func miss(_ hosts: [UInt8]) {
+    func reportMissingHosts(_ hosts: [UInt8]) {
         missed = hosts
         announceSoon()
     }
@@ -136,13 +136,13 @@ final class HostPresence {
         announcement.capabilities =
             Announcement.acceptsGuests | Announcement.enforcesRequestRules | Announcement.readsWideSyntax
             | Announcement.sharesGuestTokens
-        announcement.extensions[HostTopics.key] = topics.bytes
+        announcement.extensions[HostTopicFilter.key] = topics.bytes
         announcement.extensions[KnownHost.missedKey] = missed.isEmpty ? nil : missed
         announcement.extensions[KnownHost.operatingKey] = keyIDs.isEmpty ? nil : keyIDs.flatMap { $0 }
         var bytes = try? announcement.signed(by: credential.signingKey)
         // Drop optional extensions until the announcement fits, because a long domain name may leave too little room. Without its
         // topic filter, this host receives all topics.
-        for key in [KnownHost.missedKey, HostTopics.key, KnownHost.operatingKey] where bytes == nil {
+        for key in [KnownHost.missedKey, HostTopicFilter.key, KnownHost.operatingKey] where bytes == nil {
             announcement.extensions[key] = nil
             bytes = try? announcement.signed(by: credential.signingKey)
         }

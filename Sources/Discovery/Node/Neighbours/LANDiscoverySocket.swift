@@ -65,7 +65,7 @@ final class LANDiscoverySocket {
     }
 
     func send(_ datagram: [UInt8]) {
-        let devices = LANDiscoverySocket.devices()
+        let devices = LANDiscoverySocket.multicastInterfaces()
         for index in families.indices {
             let isIPv4 = families[index].group.address.isIPv4
             for device in devices {
@@ -74,7 +74,8 @@ final class LANDiscoverySocket {
                 let chosen =
                     isIPv4
                     ? Socket.set(
-                        .ip(Option.device), bytes: LANDiscoverySocket.place(device), on: family.socket)
+                        .ip(Option.device), bytes: LANDiscoverySocket.membershipRequest(device),
+                        on: family.socket)
                     : Socket.set(.ipv6(Option.device6), to: device, on: family.socket)
                 if chosen { Socket.sendDatagram(datagram, by: family.socket, to: family.group) }
             }
@@ -108,7 +109,8 @@ final class LANDiscoverySocket {
 
     private func join(_ device: Int32, _ family: Family) {
         if family.group.address.isIPv4 {
-            Socket.set(.ip(Option.join), bytes: LANDiscoverySocket.place(device), on: family.socket)
+            Socket.set(
+                .ip(Option.join), bytes: LANDiscoverySocket.membershipRequest(device), on: family.socket)
         } else {
             let request = family.group.address.bytes + LANDiscoverySocket.bytes(device)
             Socket.set(.ipv6(Option.join6), bytes: request, on: family.socket)
@@ -116,7 +118,7 @@ final class LANDiscoverySocket {
     }
 
     /// Returns the indices of the non-loopback network interfaces that support multicast.
-    private static func devices() -> [Int32] {
+    private static func multicastInterfaces() -> [Int32] {
         guard let devices = try? System.enumerateDevices() else { return [] }
         return Set(
             devices.filter { device in
@@ -129,7 +131,7 @@ final class LANDiscoverySocket {
     }
 
     /// Returns a `struct ip_mreqn` with the IPv4 group, no local address, and the interface index.
-    private static func place(_ device: Int32) -> [UInt8] {
+    private static func membershipRequest(_ device: Int32) -> [UInt8] {
         groups[0].address.bytes + [0, 0, 0, 0] + bytes(device)
     }
 

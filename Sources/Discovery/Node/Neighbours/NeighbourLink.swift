@@ -11,11 +11,11 @@ import Transport
 
 /// Receives the events of a link to another node. All methods are called on the event loop.
 protocol NeighbourLinkDelegate: AnyObject {
-    func established(_ link: NeighbourLink)
+    func linkEstablished(_ link: NeighbourLink)
     func received(_ message: NodeMessage, from link: NeighbourLink)
-    func heard(_ time: WallTime, of host: Certificate)
+    func receivedClock(_ time: WallTime, of host: Certificate)
     /// Called once when the link has closed, with a reason for the log.
-    func closed(_ link: NeighbourLink, reason: String)
+    func linkClosed(_ link: NeighbourLink, reason: String)
 }
 
 final class NeighbourLink: ChannelInboundHandler {
@@ -69,16 +69,16 @@ final class NeighbourLink: ChannelInboundHandler {
     var endpoint: Endpoint? { context?.channel.remoteAddress.flatMap { Endpoint($0) } }
     var address: IPAddress? { endpoint?.address }
 
-    var localPlace: Endpoint? { context?.channel.localAddress.flatMap { Endpoint($0) } }
-    var localAddress: IPAddress? { localPlace?.address }
+    var localEndpoint: Endpoint? { context?.channel.localAddress.flatMap { Endpoint($0) } }
+    var localAddress: IPAddress? { localEndpoint?.address }
 
-    func isOf(_ issuers: Set<[UInt8]>) -> Bool {
+    func isCertifiedByAny(_ issuers: Set<[UInt8]>) -> Bool {
         session.peerIssuer?.revocableKeyIDs.contains(where: issuers.contains) ?? false
     }
 
     func send(_ message: NodeMessage) {
         guard context != nil else { return }
-        attempt { now throws(SessionError) in try session.send(message, at: now) }
+        withSession { now throws(SessionError) in try session.send(message, at: now) }
     }
 
     func close(_ reason: String) {
@@ -92,21 +92,21 @@ final class NeighbourLink: ChannelInboundHandler {
     func channelActive(context: ChannelHandlerContext) {
         self.context = context
         guard !isClosing else { return context.close(promise: nil) }
-        attempt { _ throws(SessionError) in }
+        withSession { _ throws(SessionError) in }
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         let bytes = Array(unwrapInboundIn(data).readableBytesView)
         var messages: [NodeMessage] = []
-        attempt { now throws(SessionError) in messages = try session.receive(bytes, at: now) }
+        withSession { now throws(SessionError) in messages = try session.receive(bytes, at: now) }
         if session.isEstablished, !wasEstablished {
             wasEstablished = true
-            delegate?.established(self)
+            delegate?.linkEstablished(self)
         }
-        tellClock()
+        reportPeerClock()
         for message in messages {
             if case .clock(let time) = message, let host = session.peer {
-                delegate?.heard(time, of: host)
+                delegate?.receivedClock(time, of: host)
             } else {
                 delegate?.received(message, from: self)
             }
@@ -123,28 +123,28 @@ final class NeighbourLink: ChannelInboundHandler {
         // A reset during the handshake means a refusal, because a node closes a connection with an invalid first message without
         // reading it.
         let isRefused = !wasEstablished && (error as? IOError)?.errnoCode == ECONNRESET
-        close(isRefused ? othersReason : "\(error)")
+        close(isRefused ? remoteCloseReason : "\(error)")
     }
 
     /// Reports the peer's clock from the handshake, even if clock skew made the handshake fail.
-    private func tellClock() {
+    private func reportPeerClock() {
         guard !hasHeardClock, let (host, time) = session.peerClock else { return }
         hasHeardClock = true
-        delegate?.heard(time, of: host)
+        delegate?.receivedClock(time, of: host)
     }
 
     func channelInactive(context: ChannelHandlerContext) {
-        tellClock()
+        reportPeerClock()
         timer?.cancel()
         timer = nil
         let delegate = delegate
         self.delegate = nil
-        delegate?.closed(self, reason: reason ?? othersReason)
+        delegate?.linkClosed(self, reason: reason ?? remoteCloseReason)
         self.context = nil
     }
 
     /// The log text for a close by the other node. It gives no cause, because a node tells an unauthenticated peer nothing.
-    private var othersReason: String {
+    private var remoteCloseReason: String {
         wasEstablished
             ? "closed by the other node"
             : "closed by the other node during the handshake: see its node.log; it may belong"
@@ -154,7 +154,7 @@ final class NeighbourLink: ChannelInboundHandler {
     // MARK: The session
 
     /// Runs `body` on the session, closes the link if it throws, and then sends the session's output and sets its timer.
-    private func attempt(_ body: (Now) throws(SessionError) -> Void) {
+    private func withSession(_ body: (Now) throws(SessionError) -> Void) {
         do throws(SessionError) { try body(Now.current()) } catch { close("\(error)") }
         let output = session.takeOutput()
         if !output.isEmpty, let context {
@@ -171,7 +171,7 @@ final class NeighbourLink: ChannelInboundHandler {
             in: .nanoseconds(Int64(clamping: duration.nanoseconds) + 1_000_000)
         ) {
             self.timer = nil
-            self.attempt { now throws(SessionError) in
+            self.withSession { now throws(SessionError) in
                 // Send the local time periodically. On an idle link, this message also serves as the keepalive.
                 if self.session.isEstablished, !self.session.hasGuest, self.tellsClockAt <= now.monotonic {
                     self.tellsClockAt = now.monotonic + Limits.pingDuration

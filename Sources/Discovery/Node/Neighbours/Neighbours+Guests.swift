@@ -13,18 +13,18 @@ extension Neighbours {
         guard link.seed == nil else { return link.close("the node at this address is a guest") }
         guests.insert(link.neighbour)
         logger.info("guest \(link.name) is connected")
-        if let bundle = delegate.bundle { tellManagers(of: bundle, to: link) }
+        if let bundle = delegate.bundle { sendManagerStatements(of: bundle, to: link) }
         delegate.handleNeighbour(.guestCame(link.neighbour, issuer: issuer))
     }
 
     func guestDisconnected(_ link: NeighbourLink, reason: String) {
         logger.info("guest \(link.name) is disconnected: \(reason)")
         delegate.handleNeighbour(.neighbourLeft(link.neighbour))
-        relays.left(link.neighbour)
+        relays.removeNeighbour(link.neighbour)
     }
 
     /// Updates the guest-related state. Called with each new credential of this node.
-    func reviewGuests(_ credential: Credential) {
+    func updateGuestState(_ credential: Credential) {
         guard let issuer = credential.chain.first, issuer.isGuest else {
             return guestTokens.start(secrets: joins.guestSecrets.all.values, endpoints: presence.endpoints)
         }
@@ -42,10 +42,10 @@ extension Neighbours {
 
     func shareGuestTokens(after message: NodeMessage, from neighbour: TopicTable.Neighbour) {
         switch message {
-        case .guest(.token(let message)): guestTokens.received(message, from: neighbour)
+        case .guest(.token(let message)): guestTokens.handle(message, from: neighbour)
         // Offer the tokens again after the neighbour's trust bundle changes, because it may have refused those of a manager that
         // it didn't know.
-        case .trust: guestTokens.offer(to: neighbour)
+        case .trust: guestTokens.offerTokens(to: neighbour)
         default: break
         }
     }
@@ -61,7 +61,7 @@ extension Neighbours {
         }
     }
 
-    func dismiss(_ guest: TopicTable.Neighbour, because reason: String) {
+    func disconnectGuest(_ guest: TopicTable.Neighbour, because reason: String) {
         eventLoop.assumeIsolated().scheduleTask(in: .seconds(2)) { self.links[guest]?.close(reason) }
     }
 }

@@ -16,15 +16,15 @@ extension Neighbours {
     // MARK: Rediscovering hosts
 
     /// Updates the dial targets and relays from the complete list of known hosts.
-    func know(_ hosts: [KnownHost]) {
-        perform(neighbourhood.know(hosts, at: MonotonicTime.current()))
+    func updateKnownHosts(_ hosts: [KnownHost]) {
+        perform(neighbourhood.updateKnownHosts(hosts, at: MonotonicTime.current()))
         guard !established.isEmpty else { return }
         chooseRelays()
-        relays.hear(unlinkedHosts.isEmpty ? [] : delegate.furtherCallees)
+        relays.setIndirectCallees(unlinkedHosts.isEmpty ? [] : delegate.indirectCallees)
     }
 
     /// Disconnects and replaces a neighbour that has sent data that no honest node would send.
-    func replace(_ neighbour: TopicTable.Neighbour, because fault: String) {
+    func replaceNeighbour(_ neighbour: TopicTable.Neighbour, because fault: String) {
         guard let link = links[neighbour] else { return }
         guard !guests.contains(neighbour) else { return link.close(fault) }
         replacements += 1
@@ -38,18 +38,18 @@ extension Neighbours {
     private static let removal = "the current policy has removed this host"
 
     /// Disconnects the neighbours that the policy has removed, after a delay that lets them learn of it.
-    func part(from revoked: Set<[UInt8]>) {
-        for link in links.values where link.isOf(revoked) {
+    func disconnectRevoked(from revoked: Set<[UInt8]>) {
+        for link in links.values where link.isCertifiedByAny(revoked) {
             eventLoop.assumeIsolated().scheduleTask(in: .seconds(2)) { link.close(Neighbours.removal) }
         }
     }
 
     /// Lets a host that was offline during its removal fetch the signed statements and the policy. The host doesn't become a neighbour.
-    func showRemoval(to link: NeighbourLink) {
+    func sendRemovalNotice(to link: NeighbourLink) {
         guard let bundle = delegate.bundle, !bundle.roster.isDisputed(by: link.session.offeredStatements)
         else { return link.close(Neighbours.removal) }
         link.isShownRemoval = true
-        tellManagers(of: bundle, to: link)
+        sendManagerStatements(of: bundle, to: link)
         delegate.removalMessages(after: nil).forEach(link.send)
         eventLoop.assumeIsolated().scheduleTask(in: .seconds(5)) { link.close(Neighbours.removal) }
     }
@@ -57,14 +57,16 @@ extension Neighbours {
     // MARK: Probing ports
 
     /// Checks whether a disconnected host still accepts connections at any of its endpoints, and reports it as silent if not.
-    func seek(_ host: String, at endpoints: [Endpoint]) {
+    func probeHost(_ host: String, at endpoints: [Endpoint]) {
         guard let target = endpoints.first?.socketAddress else {
             return delegate.handleNeighbour(.hostIsSilent(host))
         }
-        tryPort(target) { isReached in if !isReached { self.seek(host, at: Array(endpoints.dropFirst())) } }
+        testConnection(target) { isReached in
+            if !isReached { self.probeHost(host, at: Array(endpoints.dropFirst())) }
+        }
     }
 
-    private func tryPort(_ target: SocketAddress, then done: @escaping (Bool) -> Void) {
+    private func testConnection(_ target: SocketAddress, then done: @escaping (Bool) -> Void) {
         ClientBootstrap(group: eventLoop)
             .connectTimeout(.seconds(3))
             .connect(to: target)
@@ -87,7 +89,7 @@ extension Neighbours {
         guard let address = links[neighbour]?.address else { return }
         let endpoint = Endpoint(address, port)
         guard let target = endpoint.socketAddress else { return }
-        tryPort(target) { isReached in
+        testConnection(target) { isReached in
             let seenAt = self.links[neighbour]?.endpoint
             self.send(.probed(port: port, isReached: isReached, seenAt: seenAt), to: neighbour)
         }
@@ -103,10 +105,10 @@ extension Neighbours {
         // A guest's launcher renews the certificate with the token.
         guard !isGuest else { return }
         for order in [HostAdminRequest.renewal, .operating, .offer] {
-            ask(order) { reply in
-                if order == .operating { self.presence.lookAtKeys() }
+            askIssuer(order) { reply in
+                if order == .operating { self.presence.checkOperatingKeys() }
                 // If there is no request, reload the trust files, because a manager may have signed the certificate itself.
-                guard case .request(let request)? = reply else { return self.delegate.trustIsThere() }
+                guard case .request(let request)? = reply else { return self.delegate.reloadTrustBundle() }
                 for neighbour in neighbour.map({ [$0] }) ?? Array(self.established) {
                     self.send(.renewal(request: request), to: neighbour)
                 }
@@ -117,19 +119,19 @@ extension Neighbours {
     /// Passes a neighbour's renewal request to the local issuer, and sends back any certificate. The neighbour also asks other
     /// hosts, in case this one has no root.
     func renewIssuer(of neighbour: TopicTable.Neighbour, _ request: [UInt8]) {
-        ask(.renew(request: request, shown: links[neighbour]?.session.peerIssuer?.encoded)) { reply in
+        askIssuer(.renew(request: request, shown: links[neighbour]?.session.peerIssuer?.encoded)) { reply in
             switch reply {
             case .certificate(let certificate)?: self.send(.renewed(certificate: certificate), to: neighbour)
             case .refused(let reason)?:
                 self.logger.info("cannot renew another host's issuer certificate: \(reason)")
             // Reload the trust bundle, because the issuer may have added the offered root to it.
-            default: self.delegate.trustIsThere()
+            default: self.delegate.reloadTrustBundle()
             }
         }
     }
 
-    func takeIssuer(_ certificate: [UInt8], then done: @escaping () -> Void) {
-        ask(.take(certificate: certificate)) { reply in
+    func installCertificate(_ certificate: [UInt8], then done: @escaping () -> Void) {
+        askIssuer(.take(certificate: certificate)) { reply in
             if case .refused(let reason)? = reply {
                 self.logger.warning("cannot renew this host's issuer certificate: \(reason)")
             } else {
@@ -141,7 +143,7 @@ extension Neighbours {
         }
     }
 
-    func ask(_ order: HostAdminRequest, _ completion: @escaping (HostAdminReply?) -> Void) {
+    func askIssuer(_ order: HostAdminRequest, _ completion: @escaping (HostAdminReply?) -> Void) {
         questions += 1
         let number = questions
         let question = IssuerQuery(order, to: issuerSocket, on: eventLoop) { reply in
@@ -149,6 +151,6 @@ extension Neighbours {
             completion(reply)
         }
         asked[number] = question
-        question.ask()
+        question.send()
     }
 }

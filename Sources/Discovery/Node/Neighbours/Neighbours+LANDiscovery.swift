@@ -13,7 +13,7 @@ extension Neighbours {
     func announceOnLAN() {
         guard let lanAnnouncement, let key = discoveryKey, let socket = openDiscoverySocket() else { return }
         socket.send(
-            lanAnnouncement.sealed(under: key, salt: HostCredential.random(LANAnnouncement.saltBytes)))
+            lanAnnouncement.sealed(under: key, salt: HostCredential.randomBytes(LANAnnouncement.saltBytes)))
     }
 
     /// Returns the LAN discovery socket, opening it on first use. Closes it and returns nil if the config disables LAN discovery.
@@ -25,7 +25,9 @@ extension Neighbours {
         }
         if discoverySocket == nil {
             do throws(SystemError) {
-                discoverySocket = try LANDiscoverySocket(on: eventLoop) { [unowned self] in heard($0) }
+                discoverySocket = try LANDiscoverySocket(on: eventLoop) { [unowned self] in
+                    handleLANDatagram($0)
+                }
             } catch {
                 if "\(error)" != discoveryProblem { logger.notice("LAN discovery is off: \(error)") }
                 discoveryProblem = "\(error)"
@@ -34,7 +36,7 @@ extension Neighbours {
         return discoverySocket
     }
 
-    private func heard(_ datagram: [UInt8]) {
+    private func handleLANDatagram(_ datagram: [UInt8]) {
         guard lanAnnouncements.take(at: MonotonicTime.current()), let key = discoveryKey,
             let lanAnnouncement = LANAnnouncement(opening: datagram, under: key)
         else { return }

@@ -12,15 +12,15 @@ import SystemIO
 import Transport
 
 extension Neighbours {
-    func tellManagers(of bundle: TrustBundle, to link: NeighbourLink) {
+    func sendManagerStatements(of bundle: TrustBundle, to link: NeighbourLink) {
         for statement in bundle.roster.statements { link.send(.manager(statement: statement.encoded)) }
     }
 
     /// Sends the manager statements to all neighbours and guests after the issuer has changed them in the bundle.
-    func spread(_ bundle: TrustBundle) {
+    func broadcastManagerStatements(_ bundle: TrustBundle) {
         for link in links.values where established.contains(link.neighbour) || guests.contains(link.neighbour)
         {
-            tellManagers(of: bundle, to: link)
+            sendManagerStatements(of: bundle, to: link)
             link.send(.trust(sequence: bundle.sequence))
             guard let issuer = link.session.peerIssuer, bundle.root(of: issuer) == nil else { continue }
             // Delay the close, so that the neighbour can learn that its root was removed.
@@ -38,31 +38,31 @@ extension Neighbours {
         }
     }
 
-    func heard(statement: [UInt8], from link: NeighbourLink) {
+    func handleManagerStatement(statement: [UInt8], from link: NeighbourLink) {
         guard !link.statements.contains(statement) else { return }
         link.statements = (link.statements + [statement]).suffix(Limits.managerStatementsMaximum)
-        learnSoon()
+        scheduleStatementImport()
     }
 
-    func learn(fromClosed link: NeighbourLink) {
+    func importStatements(fromClosed link: NeighbourLink) {
         // Fall back to the handshake's statements, because a host whose root was removed completes its side of the handshake but
         // receives nothing afterwards.
         let offered = link.statements.isEmpty ? link.session.offeredStatements : link.statements
         guard !offered.isEmpty else { return }
         learning.ofOutsiders = (learning.ofOutsiders + offered).suffix(Limits.managerStatementsMaximum)
-        learnSoon()
+        scheduleStatementImport()
     }
 
     /// Schedules passing the received statements to the issuer. Only one request is in flight at a time, and it includes all
     /// statements so far.
-    func learnSoon() {
+    func scheduleStatementImport() {
         guard !learning.isDue else { return }
         learning.isDue = true
         guard !learning.isAsking else { return }
-        eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(2)) { self.learn() }
+        eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(2)) { self.importStatements() }
     }
 
-    private func learn() {
+    private func importStatements() {
         learning.isDue = false
         guard let roster = delegate.bundle?.roster else { return }
         var known = Set(roster.statements.map(\.encoded))
@@ -78,16 +78,16 @@ extension Neighbours {
             })
         guard !offered.isEmpty else { return }
         learning.isAsking = true
-        ask(.learn(statements: offered, takeovers: takeovers(among: offered, roster))) { _ in
+        askIssuer(.learn(statements: offered, takeovers: acceptedTakeovers(among: offered, roster))) { _ in
             self.learning.isAsking = false
-            self.delegate.trustIsThere()
-            if self.learning.isDue { self.learn() }
+            self.delegate.reloadTrustBundle()
+            if self.learning.isDue { self.importStatements() }
         }
     }
 
     /// Returns the IDs of the offered takeovers that this node accepts. A node that has just started accepts none, because it
     /// hasn't had time to hear from a manager.
-    private func takeovers(among offered: [[UInt8]], _ roster: ManagerRoster) -> [[UInt8]] {
+    private func acceptedTakeovers(among offered: [[UInt8]], _ roster: ManagerRoster) -> [[UInt8]] {
         let now = Now.current()
         let silence = TestDurations.takeoverSilence / 2
         guard now.monotonic - learning.since >= min(silence, .seconds(30)) else { return [] }
@@ -102,7 +102,7 @@ extension Neighbours {
 
     /// Periodically reevaluates takeovers. The same timer renews certificates that are too short-lived to wait for the node's own
     /// renewal.
-    func review(_ credential: Credential) {
+    func schedulePeriodicTrustCheck(_ credential: Credential) {
         guard let issuer = credential.chain.first else { return }
         let life = CertificateLifetime(of: issuer)
         let step = life.begin.duration(until: life.end) / 20
@@ -112,13 +112,13 @@ extension Neighbours {
             in: .nanoseconds(Int64(clamping: duration.nanoseconds))
         ) {
             if step < Limits.leafLifetime { self.renewCertificates() }
-            self.learnSoon()
-            self.review(credential)
+            self.scheduleStatementImport()
+            self.schedulePeriodicTrustCheck(credential)
         }
     }
 }
 
-struct ManagerLearning {
+struct StatementImportState {
     let since = MonotonicTime.current()
     var isDue = false
     var isAsking = false

@@ -18,7 +18,7 @@ import SidecarProtocol
 import Transport
 
 /// Neighbours' reports of whether this host is reachable.
-struct HostReach {
+struct HostReachability {
     /// Whether each neighbour could connect to this host's port.
     private(set) var probes: [TopicTable.Neighbour: Bool] = [:]
     private(set) var willing: Set<TopicTable.Neighbour> = []
@@ -32,24 +32,24 @@ struct HostReach {
     /// because that neighbour represents all hosts outside the local network.
     var isReachable: Bool? { probes.isEmpty ? nil : !probes.values.contains(false) }
 
-    mutating func probed(by neighbour: TopicTable.Neighbour, isReached: Bool) {
+    mutating func recordProbe(by neighbour: TopicTable.Neighbour, isReached: Bool) {
         probes[neighbour] = isReached
     }
 
-    mutating func offers(_ neighbour: TopicTable.Neighbour, _ isWilling: Bool) {
+    mutating func setWillingToRelay(_ neighbour: TopicTable.Neighbour, _ isWilling: Bool) {
         if isWilling { willing.insert(neighbour) } else { willing.remove(neighbour) }
     }
 
-    mutating func left(_ neighbour: TopicTable.Neighbour) {
+    mutating func removeNeighbour(_ neighbour: TopicTable.Neighbour) {
         probes[neighbour] = nil
         willing.remove(neighbour)
     }
 }
 
 extension Neighbours {
-    func wasProbed(by neighbour: TopicTable.Neighbour, isReached: Bool, seenAt: Endpoint?) {
+    func handleProbeResult(by neighbour: TopicTable.Neighbour, isReached: Bool, seenAt: Endpoint?) {
         let before = reach.isReachable
-        reach.probed(by: neighbour, isReached: isReached)
+        reach.recordProbe(by: neighbour, isReached: isReached)
         if let seenAt, let link = links[neighbour] {
             reach.seenAt = seenAt.address == link.localAddress ? nil : seenAt
         }
@@ -64,7 +64,7 @@ extension Neighbours {
         }
     }
 
-    func describeReach(in status: inout NodeStatus) {
+    func addReachability(in status: inout NodeStatus) {
         status.isReachable = reach.isReachable
         status.relays = reach.relays
         status.relayed = UInt64(relays.count)
@@ -85,18 +85,20 @@ extension Neighbours {
     // MARK: Using relays
 
     /// Tells a relay how to recognize handshakes for this host's sidecars.
-    func askToRelay(_ link: NeighbourLink) { tellRelay(link, calls.relayed, isAll: true) }
+    func askToRelay(_ link: NeighbourLink) { sendRelayedCallees(link, calls.relayedCallees, isAll: true) }
 
     /// Registers a sidecar's new static key, and sends it to the neighbours that may relay for it.
-    func answers(_ process: Int32, _ topic: TopicID, _ key: X25519PublicKey, of instance: InstanceID) {
-        guard let callee = calls.answers(process, topic, key, of: instance) else { return }
+    func registerSidecarKey(
+        _ process: Int32, _ topic: TopicID, _ key: X25519PublicKey, of instance: InstanceID
+    ) {
+        guard let callee = calls.registerKey(process, topic, key, of: instance) else { return }
         // Notify all neighbours, because one may agree to relay later, and receives the full list only when it connects.
         for neighbour in established {
-            if let link = links[neighbour] { tellRelay(link, [callee], isAll: false) }
+            if let link = links[neighbour] { sendRelayedCallees(link, [callee], isAll: false) }
         }
     }
 
-    private func tellRelay(_ link: NeighbourLink, _ callees: [RelayedCallee], isAll: Bool) {
+    private func sendRelayedCallees(_ link: NeighbourLink, _ callees: [RelayedCallee], isAll: Bool) {
         var (rest, isFirst) = (callees[...], isAll)
         repeat {
             link.send(.reach(.relayMe(Array(rest.prefix(Limits.relayedCalleesInMessage)), isAll: isFirst)))
@@ -105,16 +107,18 @@ extension Neighbours {
         } while !rest.isEmpty
     }
 
-    func isRelay(_ neighbour: TopicTable.Neighbour, _ isWilling: Bool) {
+    func handleRelayReply(_ neighbour: TopicTable.Neighbour, _ isWilling: Bool) {
         guard established.contains(neighbour) else { return }
-        reach.offers(neighbour, isWilling)
+        reach.setWillingToRelay(neighbour, isWilling)
         chooseRelays()
     }
 
     /// Fetches a connection that is waiting at the relay `neighbour`, for a callee on another neighbouring host.
-    func fetch(_ number: CallbackID, for callee: InstanceID, from neighbour: TopicTable.Neighbour) {
+    func fetchRelayedConnection(
+        _ number: CallbackID, for callee: InstanceID, from neighbour: TopicTable.Neighbour
+    ) {
         guard let endpoint = endpoint(of: neighbour), let domain, let discoveryKey else { return }
-        relays.fetch(callee, at: endpoint, by: number.firstFlight(of: domain, discoveryKey))
+        relays.fetchConnection(callee, at: endpoint, by: number.firstFlight(of: domain, discoveryKey))
     }
 
     /// Chooses two relays, so that one may fail. Public addresses are preferred, because relays on this host's private network

@@ -29,7 +29,7 @@ import Workloads
 /// The node's state and callbacks that `Neighbours` depends on. All members are used on the event loop.
 protocol NeighboursDelegate: AnyObject {
     /// Called when the domain's trust bundle is available on disk or may have changed. The first call precedes all other callbacks.
-    func trustIsThere()
+    func reloadTrustBundle()
     func handleNeighbour(_ input: TopicTable.Input)
     var bundle: TrustBundle? { get }
     /// The key IDs that the current policy revokes.
@@ -37,7 +37,7 @@ protocol NeighboursDelegate: AnyObject {
     /// All known hosts, with their current state.
     var hosts: [KnownHost] { get }
     /// The callees on hosts that this node reaches only through its neighbours.
-    var furtherCallees: [RelayedCallee] { get }
+    var indirectCallees: [RelayedCallee] { get }
     /// Whether the policy in force has removed the host of this link.
     func isRemoved(_ link: NeighbourLink) -> Bool
     /// Returns the messages that inform a removed host of its removal. See `TopicTable.removalMessages`.
@@ -65,13 +65,13 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     private(set) var presence: HostPresence!
     private(set) var calls: CallDispatcher!
     private(set) var relays: RelayServer!
-    var reach = HostReach()
+    var reach = HostReachability()
     let issuerSocket: String
     let tableNodesFile: String
     /// The pending requests to the issuer.
     var asked: [Int: IssuerQuery] = [:]
     var questions = 0
-    var learning = ManagerLearning()
+    var learning = StatementImportState()
     /// The socket for this host's announcements on the local network.
     var discoverySocket: LANDiscoverySocket?
     var lanAnnouncement: LANAnnouncement?
@@ -110,16 +110,16 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
                 switch input {
                 case .announceHost(let bytes, let chain):
                     lanAnnouncement = LANAnnouncement(announcement: bytes, chain: chain)
-                case .reachable: internet?.hasten()
+                case .reachable: internet?.searchSoon()
                 default: break
                 }
             },
             announceOnLAN: { [unowned self] in announceOnLAN() },
             looked: { [unowned self] in
                 let addresses = Set(HostAddresses.all(isDual: true))
-                know(self.delegate.hosts)
+                updateKnownHosts(self.delegate.hosts)
                 perform(
-                    neighbourhood.stand(
+                    neighbourhood.updateOwnAddresses(
                         at: addresses, called: presence.endpoints, at: MonotonicTime.current()))
             },
             operatingKeyIDs: { [unowned self] in
@@ -127,63 +127,65 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
                 return OperatingKeys(paths: paths).keyIDs(on: issuer, at: Now.current().wall)
             })
         guestTokens = GuestTokenService(self, paths)
-        calls = CallDispatcher(on: eventLoop) { [unowned self] in changeKeys() }
+        calls = CallDispatcher(on: eventLoop) { [unowned self] in updateListenerKeys() }
         relays = RelayServer(
-            logger: logger, on: eventLoop, changed: { [unowned self] in changeKeys() },
+            logger: logger, on: eventLoop, changed: { [unowned self] in updateListenerKeys() },
             tell: { [unowned self] in send(.reach($0), to: $1) })
-        relays.use(configuration.relaying)
+        relays.setRelayingMode(configuration.relaying)
         credential = HostCredential(paths, logger: logger, on: eventLoop) { [unowned self] in
-            begin()
-            changeKeys()
-            presence.use($0)
-            reviewGuests($0)
+            startNetworking()
+            updateListenerKeys()
+            presence.setCredential($0)
+            updateGuestState($0)
             renewCertificates()
-            review($0)
+            schedulePeriodicTrustCheck($0)
         }
     }
 
     func start() { credential.renew() }
 
     /// Whether other hosts may need this node even if no local client does, because it listens or has seeds.
-    var areWanted: Bool { !isGuest && !(configuration.listen.isEmpty && configuration.otherSeeds.isEmpty) }
+    var isNeededByOtherHosts: Bool {
+        !isGuest && !(configuration.listen.isEmpty && configuration.otherSeeds.isEmpty)
+    }
 
     /// Whether this node runs in a guest container.
     var isGuest: Bool { credential.current?.chain.first?.isGuest == true }
 
-    private func begin() {
+    private func startNetworking() {
         guard !hasBegun else { return }
         hasBegun = true
         if isGuest { neighbourhood = Neighbourhood(guest: credential.current?.chain.first?.hostName ?? "") }
-        delegate.trustIsThere()
-        meet()
+        delegate.reloadTrustBundle()
+        applyNetworkConfiguration()
     }
 
-    func change(to new: NodeConfiguration) {
+    func reconfigure(to new: NodeConfiguration) {
         configuration = new
-        relays.use(new.relaying)
+        relays.setRelayingMode(new.relaying)
         guard hasBegun else { return }
         renewCertificates()
-        learnSoon()
+        scheduleStatementImport()
         listenProblems = listenProblems.filter { new.listen.contains($0.key) }
         for (endpoint, listener) in listeners where !new.listen.contains(endpoint) {
             listeners[endpoint] = nil
             listener.close()
             logger.info("stopped listening for other hosts on \(endpoint)")
         }
-        meet()
+        applyNetworkConfiguration()
     }
 
-    private func meet() {
+    private func applyNetworkConfiguration() {
         for endpoint in configuration.listen { listen(endpoint) }
-        lookAround()
+        monitorAddresses()
         _ = openDiscoverySocket()
-        perform(neighbourhood.follow(configuration, at: MonotonicTime.current()))
-        searchInternet()
+        perform(neighbourhood.applyConfiguration(configuration, at: MonotonicTime.current()))
+        updateInternetSearch()
     }
 
-    private func lookAround() {
+    private func monitorAddresses() {
         let advertised = configuration.advertise.compactMap { Neighbours.endpoint($0) }
-        presence.look({ [unowned self] in listeners.values.map(\.endpoint) }, advertised)
+        presence.monitorAddresses({ [unowned self] in listeners.values.map(\.endpoint) }, advertised)
     }
 
     func perform(_ effects: [Neighbourhood.Effect]) {
@@ -201,7 +203,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
                 logger.log(level: isFound ? .debug : .notice, "\(seed): \(problem); retrying")
             }
         }
-        internet?.note(isMissing: neighbourhood.isMissingHosts)
+        internet?.setHostsMissing(isMissing: neighbourhood.isMissingHosts)
         timer?.cancel()
         timer = neighbourhood.nextDeadline.map { deadline in
             let duration = deadline - MonotonicTime.current()
@@ -213,12 +215,13 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
 
     private static let unwanted = "this address is no longer a seed"
 
-    private func parted(_ neighbour: TopicTable.Neighbour?, from seed: String?, _ reason: String) {
+    private func reportDisconnection(_ neighbour: TopicTable.Neighbour?, from seed: String?, _ reason: String)
+    {
         perform(
-            neighbourhood.parted(
+            neighbourhood.connectionEnded(
                 neighbour, from: seed, because: reason, at: MonotonicTime.current(),
                 chance: .random(in: 0...255)))
-        if let seed { internet?.parted(seed) }
+        if let seed { internet?.recordDisconnection(seed) }
     }
 
     func send(_ message: NodeMessage, to neighbour: TopicTable.Neighbour) {
@@ -227,11 +230,11 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
 
     /// Handles a change of the trust bundle or of this host's issuer. After a root rotation, all links are closed, so that peers
     /// reauthenticate and resend their state.
-    func follow(_ bundle: TrustBundle, after former: TrustBundle) {
+    func handleTrustChange(_ bundle: TrustBundle, after former: TrustBundle) {
         guard hasBegun else { return }
         credential.renew()
         if bundle != former, bundle.id == former.id, bundle.roster.founding == former.roster.founding {
-            return spread(bundle)
+            return broadcastManagerStatements(bundle)
         }
         for link in links.values { link.close("the trust bundle has changed") }
     }
@@ -247,9 +250,9 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
             let listener = try NodeListener(at: endpoint, on: eventLoop, delegate: self)
             listeners[text] = listener
             listenProblems[text] = nil
-            try listener.use(keys)
+            try listener.setKeys(firstFlightKeys)
             logger.info("listening for other hosts on \(text)")
-            lookAround()
+            monitorAddresses()
         } catch {
             if listenProblems.updateValue("\(error)", forKey: text) != "\(error)" {
                 logger.error("\(error); retrying")
@@ -259,12 +262,12 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     }
 
     /// The errors that prevent this node from listening, one per line. Empty if there are none.
-    var problem: String { listenProblems.values.sorted().joined(separator: "\n") }
+    var listenErrors: String { listenProblems.values.sorted().joined(separator: "\n") }
 
     var isListening: Bool { !listeners.isEmpty }
 
     /// The keys against which the first handshake messages of inbound connections are checked.
-    private var keys: FirstFlightKeys {
+    private var firstFlightKeys: FirstFlightKeys {
         var keys = FirstFlightKeys()
         if let own = credential.current {
             let key = FirstFlight.tagKey(discoveryKey: own.discoveryKey.bytes)
@@ -285,21 +288,23 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     var discoveryKey: DiscoveryKey? { credential.current?.discoveryKey }
     var domain: TrustDomainID? { credential.current?.bundle.id }
 
-    func changeKeys() {
+    func updateListenerKeys() {
         for listener in listeners.values {
-            do throws(SystemError) { try listener.use(keys) } catch { logger.error("\(error)") }
+            do throws(SystemError) { try listener.setKeys(firstFlightKeys) } catch {
+                logger.error("\(error)")
+            }
         }
     }
 
-    func refused(_ description: String) { logger.notice("\(description)") }
+    func logRefusal(_ description: String) { logger.notice("\(description)") }
 
     func accept(_ socket: Int32, _ flight: FirstFlight) {
         switch flight.preamble.pattern {
-        case .invitation: joins.take(socket, flight, guests: guestTokens)
-        case .xk: if !calls.pass(socket, flight) { relays.pass(socket, flight) }
+        case .invitation: joins.serveConnection(socket, flight, guests: guestTokens)
+        case .xk: if !calls.handOver(socket, flight) { relays.relay(socket, flight) }
         case .called:
             let number = CallbackID(flight)
-            if !relays.join(socket, number) { calls.pass(socket, number) }
+            if !relays.spliceWaitingConnection(socket, number) { calls.handOver(socket, number) }
         case .xx: acceptNode(socket)
         }
     }
@@ -309,7 +314,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
             return Socket.abort(socket)
         }
         let session = NodeSession(
-            accepting: own, makeEphemeral: HostCredential.ephemeral, at: Now.current())
+            accepting: own, makeEphemeral: HostCredential.makeEphemeralKey, at: Now.current())
         let link = add(session, seed: nil)
         if let old = handshakes.admit(link.neighbour) { links[old]?.close("too many pending handshakes") }
         let bound = NIOLoopBound(link, eventLoop: eventLoop)
@@ -332,20 +337,22 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     // MARK: Joining
 
     /// Starts accepting join requests from hosts or guests that know `secret`. The issuer decides on each request.
-    func expect(
+    func addInvitation(
         _ secret: InvitationSecret, for duration: MonotonicTime.Duration?, at addresses: [JoinToken.Address]
     )
         throws(FileError)
     {
-        try joins.expect(secret, for: duration, at: Now.current())
+        try joins.addInvitation(secret, for: duration, at: Now.current())
         if duration == nil { guestTokens.share(secret, addresses: addresses) }
-        changeKeys()
+        updateListenerKeys()
     }
 
     private func dial(_ seed: String) {
         // This guard shouldn't fail: dialling starts only after the certificate has arrived, and seeds are parsed before they are
         // accepted.
-        guard let own = credential.current, let (host, port) = Neighbours.split(seed) else { return }
+        guard let own = credential.current, let (host, port) = Neighbours.splitHostAndPort(seed) else {
+            return
+        }
         let bound = NIOLoopBound(self, eventLoop: eventLoop)
         ClientBootstrap(group: eventLoop)
             .connectTimeout(.seconds(5))
@@ -353,7 +360,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
             .channelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
                     let session = try NodeSession(
-                        dialling: own, makeEphemeral: HostCredential.ephemeral, at: Now.current())
+                        dialling: own, makeEphemeral: HostCredential.makeEphemeralKey, at: Now.current())
                     try channel.pipeline.syncOperations.addHandler(bound.value.add(session, seed: seed))
                 }
             }
@@ -361,7 +368,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
             .assumeIsolated()
             .whenFailure { error in
                 self.forgetUnconnected(seed)
-                self.parted(nil, from: seed, "\(error)")
+                self.reportDisconnection(nil, from: seed, "\(error)")
             }
     }
 
@@ -382,9 +389,9 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
 
     // MARK: Links
 
-    func established(_ link: NeighbourLink) {
+    func linkEstablished(_ link: NeighbourLink) {
         // A removed host keeps its handshake slot, which limits the number of its connections.
-        guard !delegate.isRemoved(link) else { return showRemoval(to: link) }
+        guard !delegate.isRemoved(link) else { return sendRemovalNotice(to: link) }
         handshakes.remove(link.neighbour)
         guard !isOutdated(link.session.ownIssuer) else {
             return link.close("this guest has a new certificate")
@@ -392,7 +399,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
         if let issuer = link.session.peerIssuer, issuer.isGuest {
             return guestConnected(link, issuer: issuer)
         }
-        if let seed = link.seed, !neighbourhood.isWanted(seed) { return link.close(Self.unwanted) }
+        if let seed = link.seed, !neighbourhood.isDialTarget(seed) { return link.close(Self.unwanted) }
         guard established.count < Limits.neighboursMaximum else {
             return link.close("too many neighbours (limit \(Limits.neighboursMaximum))")
         }
@@ -402,30 +409,32 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
         established.insert(link.neighbour)
         if let seed = link.seed { forgetUnconnected(seed) }
         logger.info("neighbour \(link.name) is connected")
-        if let bundle = delegate.bundle { tellManagers(of: bundle, to: link) }
+        if let bundle = delegate.bundle { sendManagerStatements(of: bundle, to: link) }
         renewCertificates(at: link.neighbour)
         perform(
-            neighbourhood.met(
+            neighbourhood.connectionEstablished(
                 link.neighbour, link.hostName, at: link.seed, from: link.localAddress,
                 at: MonotonicTime.current()))
-        if let seed = link.seed { internet?.met(seed) }
+        if let seed = link.seed { internet?.recordConnection(seed) }
         delegate.handleNeighbour(.neighbourCame(link.neighbour, host: link.hostName))
         // An inbound connection already proves that the neighbour can reach this host.
-        if link.seed == nil { reach.probed(by: link.neighbour, isReached: true) }
-        tell(link, isLinked: true)
-        guestTokens.connected(link.neighbour)
+        if link.seed == nil { reach.recordProbe(by: link.neighbour, isReached: true) }
+        reportLinkState(link, isLinked: true)
+        guestTokens.handleNeighbourConnected(link.neighbour)
         askForProbe(link)
         askToRelay(link)
     }
 
-    private func tell(_ link: NeighbourLink, isLinked: Bool) {
+    private func reportLinkState(_ link: NeighbourLink, isLinked: Bool) {
         guard let name = link.hostName, let peer = link.session.peer else { return }
         delegate.handleNeighbour(.hostIsLinked(name, issuerKeyID: peer.issuerKeyID, isLinked))
     }
 
     func received(_ message: NodeMessage, from link: NeighbourLink) {
         if case .manager = message, guests.contains(link.neighbour) { return }
-        if case .manager(let statement) = message { return heard(statement: statement, from: link) }
+        if case .manager(let statement) = message {
+            return handleManagerStatement(statement: statement, from: link)
+        }
         guard !link.isShownRemoval else {
             return delegate.removalMessages(after: message).forEach(link.send)
         }
@@ -433,28 +442,28 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
         delegate.handleNeighbour(.neighbourSaid(link.neighbour, message))
     }
 
-    func heard(_ time: WallTime, of host: Certificate) {
+    func receivedClock(_ time: WallTime, of host: Certificate) {
         guard case .host(let name)? = host.subject else { return }
         delegate.handleNeighbour(.hostClock(name, issuerKeyID: host.issuerKeyID, time))
     }
 
-    func closed(_ link: NeighbourLink, reason: String) {
+    func linkClosed(_ link: NeighbourLink, reason: String) {
         links[link.neighbour] = nil
         handshakes.remove(link.neighbour)
         if guests.remove(link.neighbour) != nil { return guestDisconnected(link, reason: reason) }
         if established.remove(link.neighbour) != nil {
             logger.info("neighbour \(link.name) is disconnected: \(reason)")
             delegate.handleNeighbour(.neighbourLeft(link.neighbour))
-            relays.left(link.neighbour)
-            reach.left(link.neighbour)
-            guestTokens.left(link.neighbour)
+            relays.removeNeighbour(link.neighbour)
+            reach.removeNeighbour(link.neighbour)
+            guestTokens.handleNeighbourLeft(link.neighbour)
             chooseRelays()
-            tell(link, isLinked: false)
+            reportLinkState(link, isLinked: false)
         } else if link.seed == nil {
-            refusals.note("refused a connection from \(link.name): \(reason)", logger)
+            refusals.log("refused a connection from \(link.name): \(reason)", logger)
         }
-        learn(fromClosed: link)
-        parted(link.neighbour, from: link.seed, reason)
+        importStatements(fromClosed: link)
+        reportDisconnection(link.neighbour, from: link.seed, reason)
     }
 
     // MARK: Buffer limits and address parsing
@@ -463,11 +472,11 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
         low: Limits.neighbourQueueBytesMaximum / 2, high: Limits.neighbourQueueBytesMaximum)
 
     private static func endpoint(_ text: String) -> Endpoint? {
-        guard let (host, port) = split(text) else { return nil }
+        guard let (host, port) = splitHostAndPort(text) else { return nil }
         return (try? SocketAddress(ipAddress: host, port: port)).flatMap { Endpoint($0) }
     }
 
-    private static func split(_ text: String) -> (host: String, port: Int)? {
+    private static func splitHostAndPort(_ text: String) -> (host: String, port: Int)? {
         guard let (host, port) = try? ConfigurationGrammar.hostAndPort(text, fix: "") else { return nil }
         return (host, Int(port))
     }

@@ -36,7 +36,9 @@ enum NodeConfigurationFile {
 
     private static func compile(_ file: String) -> Outcome {
         guard access(file, F_OK) == 0 else { return .absent }
-        guard let mesh = beside() else { return .invalid("\(file): mesh was not found next to mesh-node") }
+        guard let mesh = meshExecutablePath() else {
+            return .invalid("\(file): mesh was not found next to mesh-node")
+        }
         guard let child = run([mesh, "config", "compile-node", file]) else {
             return .invalid("\(file): cannot start \(mesh): \(String(cString: strerror(errno)))")
         }
@@ -52,7 +54,7 @@ enum NodeConfigurationFile {
     }
 
     /// Returns the path of the `mesh` executable next to this one, or nil if there is none.
-    private static func beside() -> String? {
+    private static func meshExecutablePath() -> String? {
         var buffer = [UInt8](repeating: 0, count: Int(PATH_MAX))
         let count = buffer.withUnsafeMutableBytes {
             readlink("/proc/self/exe", $0.baseAddress!.assumingMemoryBound(to: CChar.self), $0.count)

@@ -15,7 +15,7 @@ protocol NodeListenerDelegate: AnyObject {
     /// Handles a connection whose first handshake message is valid and still unread. The delegate takes ownership of the socket.
     func accept(_ socket: Int32, _ flight: FirstFlight)
     /// Reports a refused connection for the log, at most once a second.
-    func refused(_ description: String)
+    func logRefusal(_ description: String)
 }
 
 final class NodeListener {
@@ -34,26 +34,26 @@ final class NodeListener {
         self.delegate = delegate
         let owner = NIOLoopBoundBox<NodeListener?>.makeEmptyBox(eventLoop: loop)
         self.owner = owner
-        let refusals = RefusalGate()
+        let refusals = RefusalMessageThrottle()
         acceptor = PeerAcceptor(
             [socket],
             admit: { socket in
                 loop.execute {
                     guard let listener = owner.value else { return Socket.abort(socket) }
-                    listener.take(socket)
+                    listener.handleAcceptedSocket(socket)
                 }
             },
             refuse: { socket in
                 guard let description = refusals.describe(socket) else { return }
-                loop.execute { owner.value?.delegate?.refused(description) }
+                loop.execute { owner.value?.delegate?.logRefusal(description) }
             })
         owner.value = self
     }
 
     /// Sets the keys that a peer's first handshake message must match.
-    func use(_ keys: FirstFlightKeys) throws(SystemError) { try acceptor.setKeys(keys) }
+    func setKeys(_ keys: FirstFlightKeys) throws(SystemError) { try acceptor.setKeys(keys) }
 
-    private func take(_ socket: Int32) {
+    private func handleAcceptedSocket(_ socket: Int32) {
         acceptor.releasePendingSlot()
         guard let delegate, let flight = Socket.peekFirstFlight(on: socket) else {
             return Socket.abort(socket)
@@ -71,7 +71,7 @@ final class NodeListener {
 /// Describes why unauthenticated peers were refused, at a limited rate so that they can't fill the log.
 ///
 /// `@unchecked Sendable` is safe because `lock` protects the mutable state.
-private final class RefusalGate: @unchecked Sendable {
+private final class RefusalMessageThrottle: @unchecked Sendable {
     private let lock = ThreadLock()
     private var last: MonotonicTime?
     private var unsaid = 0

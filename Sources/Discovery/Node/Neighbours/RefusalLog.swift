@@ -7,7 +7,7 @@ struct RefusalLog {
     private var last: MonotonicTime?
     private var more = 0
 
-    mutating func note(_ text: @autoclosure () -> String, _ logger: Logger) {
+    mutating func log(_ text: @autoclosure () -> String, _ logger: Logger) {
         let now = MonotonicTime.current()
         if let last, now - last < .seconds(1) {
             more &+= 1

@@ -42,7 +42,7 @@ extension SystemCalls {
         SystemCall("splice", SYS_splice, because: "relaying connections without reading their data")
     ]
 
-    /// The system calls for starting a child program (`NodePart`, `NodeConfigurationFile`), and those that the child needs before
+    /// The system calls for starting a child program (`NodeSubprocess`, `NodeConfigurationFile`), and those that the child needs before
     /// it installs its own filter.
     fileprivate static let programs: [SystemCall] =
         [

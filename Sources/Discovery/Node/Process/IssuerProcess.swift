@@ -11,7 +11,7 @@ import Transport
 struct IssuerProcess {
     /// The exit code of an issuer that is to be started again only when a client connects.
     static let idleExitCode: Int32 = 75
-    static let listenerDescriptor: Int32 = NodePart.firstDescriptor
+    static let listenerDescriptor: Int32 = NodeSubprocess.firstDescriptor
 
     private let listener: Int32
     private let logPipe: Int32
@@ -32,7 +32,7 @@ struct IssuerProcess {
 
     mutating func start(_ watch: ProcessWatch) throws(FileError) {
         do {
-            processID = try NodePart.start("issuer", handing: [listener], log: logPipe)
+            processID = try NodeSubprocess.start("issuer", handing: [listener], log: logPipe)
         } catch {
             throw FileError("/proc/self/exe", call: error.stage, error.code)
         }
@@ -44,10 +44,10 @@ struct IssuerProcess {
         clientToken = nil
     }
 
-    static func wasIdle(waitStatus: Int32) -> Bool { waitStatus == idleExitCode << 8 }
+    static func exitedBecauseIdle(waitStatus: Int32) -> Bool { waitStatus == idleExitCode << 8 }
 
     /// Watches the listener for the next client while no issuer is running. Returns false if the watch couldn't be set up.
-    mutating func awaitClient(_ watch: ProcessWatch) -> Bool {
+    mutating func watchForClient(_ watch: ProcessWatch) -> Bool {
         // A listener can be watched like a pidfd, because both become readable. Pass a duplicate, because the watch closes its
         // descriptor.
         clientToken = watch.watch(pidfd: fcntl(listener, F_DUPFD_CLOEXEC, 0))

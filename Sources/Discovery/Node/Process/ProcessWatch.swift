@@ -5,7 +5,7 @@ import Glibc
 import Synchronization
 import SystemIO
 
-/// An epoll instance that watches pidfds and one signalfd. `watch` and `forget` may be called from any thread, because the kernel
+/// An epoll instance that watches pidfds and one signalfd. `watch` and `unwatch` may be called from any thread, because the kernel
 /// maintains the set. Only the thread that calls `run` reads events.
 final class ProcessWatch: Sendable {
     enum Event {
@@ -73,7 +73,7 @@ final class ProcessWatch: Sendable {
         return token
     }
 
-    func forget(_ token: Token) {
+    func unwatch(_ token: Token) {
         state.withLock { state in
             guard state.watched.remove(token) != nil else { return }
             _ = mesh_epoll_remove(epoll, token.descriptor)
@@ -82,7 +82,7 @@ final class ProcessWatch: Sendable {
     }
 
     /// Returns whether the process has exited, even if its event hasn't been reported yet.
-    func hasEnded(_ token: Token) -> Bool {
+    func hasExited(_ token: Token) -> Bool {
         // Poll while holding the lock, because the descriptor could otherwise be closed and reused.
         state.withLock { state in
             guard state.watched.contains(token) else { return true }
@@ -103,7 +103,7 @@ final class ProcessWatch: Sendable {
                     let token = Token(packed: packed)
                     let isWatched = state.withLock { $0.watched.contains(token) }
                     guard isWatched else { continue }
-                    forget(token)
+                    unwatch(token)
                     report(.ended(token))
                 }
             }

@@ -45,7 +45,7 @@ struct RuntimeDirectory {
             guard errno == EWOULDBLOCK || errno == EINTR else {
                 throw FileError(paths.nodeLock, call: "flock")
             }
-            if answers(paths.topicsSocket) { return .alreadyRunning }
+            if acceptsConnections(paths.topicsSocket) { return .alreadyRunning }
             usleep(claimIntervalMicroseconds)
         }
         throw FileError(
@@ -57,7 +57,7 @@ struct RuntimeDirectory {
     /// another node.
     var holdsLock: Bool { FileBytes.isSameFile(lock, as: paths.nodeLock) }
 
-    var isComplete: Bool {
+    var hasAllFiles: Bool {
         holdsLock && access(paths.topicsSocket, F_OK) == 0 && access(paths.issuerSocket, F_OK) == 0
     }
 
@@ -85,7 +85,7 @@ struct RuntimeDirectory {
     /// socket and starts a new node, so none is left waiting in an unserved backlog.
     ///
     /// - Returns: false if a connection is waiting, in which case the files are restored. Always false for a shared node.
-    func retire(listeners: [(path: String, descriptor: Int32)]) -> Bool {
+    func removeSocketsIfIdle(listeners: [(path: String, descriptor: Int32)]) -> Bool {
         guard !isShared else { return false }
         for (path, _) in listeners { rename(path, path + ".retired") }
         let isAwaited = listeners.contains { Poll.hasInput($0.descriptor) }
@@ -96,7 +96,7 @@ struct RuntimeDirectory {
     }
 
     /// Returns whether a process accepts connections at `path`.
-    private static func answers(_ path: String) -> Bool {
+    private static func acceptsConnections(_ path: String) -> Bool {
         guard let probe = Socket.connected(to: path, isBlocking: false) else { return false }
         close(probe)
         return true

@@ -16,7 +16,7 @@ struct PeerProcess: Hashable, Sendable {
 }
 
 /// The reason why a process can't be watched for its exit.
-enum WatchProblem: Error, Equatable, CustomStringConvertible {
+enum ProcessWatchError: Error, Equatable, CustomStringConvertible {
     case hasEnded
     /// The node has run out of a resource, such as descriptors or memory. The value is the errno.
     case lacks(Int32)
@@ -64,7 +64,7 @@ final class ServerConnection {
     }
 
     /// Returns a pidfd for the peer's process, which becomes readable when that process exits.
-    func openPidfd() throws(WatchProblem) -> Int32 {
+    func openPidfd() throws(ProcessWatchError) -> Int32 {
         let result = try? channel.pipeline.syncOperations.withUnsafeTransportIfAvailable(
             of: NIOBSDSocket.Handle.self
         ) { socket in
@@ -72,7 +72,7 @@ final class ServerConnection {
             return (pidfd, pidfd < 0 ? errno : 0)
         }
         guard let (pidfd, code) = result else { throw .hasEnded }
-        guard pidfd >= 0 else { throw WatchProblem(code) }
+        guard pidfd >= 0 else { throw ProcessWatchError(code) }
         return pidfd
     }
 }
@@ -139,9 +139,9 @@ final class ServerSocket {
             ServerConnectionHandler(connection: connection, server: self, delegate: delegate))
     }
 
-    fileprivate func opened() { connectionCount += 1 }
-    fileprivate func worked() { idleMemory.recordActivity() }
-    fileprivate func closed() { connectionCount -= 1 }
+    fileprivate func recordConnectionOpened() { connectionCount += 1 }
+    fileprivate func recordActivity() { idleMemory.recordActivity() }
+    fileprivate func recordConnectionClosed() { connectionCount -= 1 }
 }
 
 private enum ConnectionRefusal: Error {
@@ -166,12 +166,12 @@ private final class ServerConnectionHandler: ChannelInboundHandler {
 
     func channelActive(context: ChannelHandlerContext) {
         isOpen = true
-        server.opened()
+        server.recordConnectionOpened()
         delegate.connected(connection)
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        server.worked()
+        server.recordActivity()
         delegate.received(unwrapInboundIn(data), from: connection)
     }
 
@@ -190,7 +190,7 @@ private final class ServerConnectionHandler: ChannelInboundHandler {
     func channelInactive(context: ChannelHandlerContext) {
         guard isOpen else { return }
         isOpen = false
-        server.closed()
+        server.recordConnectionClosed()
         delegate.disconnected(connection, reason: reason)
     }
 }

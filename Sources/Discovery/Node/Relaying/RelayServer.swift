@@ -26,7 +26,7 @@ import Workloads
 
 /// Relays connections between other hosts. Must be used on one event loop.
 final class RelayServer {
-    private struct Waiting {
+    private struct WaitingConnection {
         let socket: Int32
         let until: Scheduled<Void>
     }
@@ -36,7 +36,7 @@ final class RelayServer {
     private var further: [RelayedCallee] = []
     /// The number of connections that this host is currently fetching from other relays.
     private var fetching = 0
-    private var waiting: [CallbackID: Waiting] = [:]
+    private var waiting: [CallbackID: WaitingConnection] = [:]
     private var splicer: Splicer?
     private var relaying = NodeConfiguration.Relaying.unlimited
     private let capacity: Int
@@ -65,7 +65,7 @@ final class RelayServer {
     /// The number of connections being relayed through this host.
     var count: Int { splicer?.count ?? 0 }
 
-    func use(_ relaying: NodeConfiguration.Relaying) {
+    func setRelayingMode(_ relaying: NodeConfiguration.Relaying) {
         let was = self.relaying
         self.relaying = relaying
         if case .limited(let rate) = relaying { splicer?.limit(to: rate) } else { splicer?.limit(to: nil) }
@@ -76,7 +76,7 @@ final class RelayServer {
     }
 
     /// Registers sidecars of a neighbour that may be called through this host. If `isAll` is true, they replace its earlier ones.
-    func take(_ new: [RelayedCallee], isAll: Bool, of neighbour: TopicTable.Neighbour) {
+    func registerCallees(_ new: [RelayedCallee], isAll: Bool, of neighbour: TopicTable.Neighbour) {
         var known = isAll ? [] : callees[neighbour] ?? []
         known.removeAll { new.contains($0) }
         callees[neighbour] = (known + new).suffix(Limits.relayedCalleesMaximum)
@@ -84,12 +84,12 @@ final class RelayServer {
         if !new.isEmpty { changed() }
     }
 
-    func left(_ neighbour: TopicTable.Neighbour) {
+    func removeNeighbour(_ neighbour: TopicTable.Neighbour) {
         if callees.removeValue(forKey: neighbour)?.isEmpty == false { changed() }
     }
 
     /// Replaces the list of callees on hosts that this node can reach only through its neighbours.
-    func hear(_ further: [RelayedCallee]) {
+    func setIndirectCallees(_ further: [RelayedCallee]) {
         guard further != self.further else { return }
         self.further = further
         changed()
@@ -106,7 +106,7 @@ final class RelayServer {
 
     /// Relays a connection whose first handshake message, still unread, is for a sidecar on another host. Aborts it if no callee
     /// matches.
-    func pass(_ socket: Int32, _ flight: FirstFlight) {
+    func relay(_ socket: Int32, _ flight: FirstFlight) {
         func callee(among callees: [RelayedCallee]) -> InstanceID? {
             callees.first {
                 $0.topic == flight.preamble.topic && flight.isTagged(with: $0.tagKey)
@@ -114,15 +114,19 @@ final class RelayServer {
         }
         guard relaying != .off else { return Socket.abort(socket) }
         for (neighbour, callees) in callees {
-            if let callee = callee(among: callees) { return hold(socket, for: callee, tell: [neighbour]) }
+            if let callee = callee(among: callees) {
+                return holdConnection(socket, for: callee, tell: [neighbour])
+            }
         }
         guard let callee = callee(among: further) else { return Socket.abort(socket) }
-        hold(socket, for: callee, tell: Array(callees.keys))
+        holdConnection(socket, for: callee, tell: Array(callees.keys))
     }
 
     /// Holds a connection until its callee, or a second relay, connects to fetch it.
-    private func hold(_ socket: Int32, for callee: InstanceID, tell neighbours: [TopicTable.Neighbour]) {
-        guard waiting.count + count < capacity, let number = CallbackID(HostCredential.random(16)) else {
+    private func holdConnection(
+        _ socket: Int32, for callee: InstanceID, tell neighbours: [TopicTable.Neighbour]
+    ) {
+        guard waiting.count + count < capacity, let number = CallbackID(HostCredential.randomBytes(16)) else {
             logger.notice("relay is full: \(capacity) connections")
             return Socket.abort(socket)
         }
@@ -131,14 +135,14 @@ final class RelayServer {
         ) { [weak self] in
             if let late = self?.waiting.removeValue(forKey: number) { Socket.abort(late.socket) }
         }
-        waiting[number] = Waiting(socket: socket, until: timer)
+        waiting[number] = WaitingConnection(socket: socket, until: timer)
         for neighbour in neighbours { tell(.waits(number, for: callee), neighbour) }
     }
 
     /// Fetches a connection that waits at the relay `endpoint` for a callee on a neighbouring host, and relays it further.
     ///
     /// - Parameter flight: the first message to send, which identifies the waiting connection to that relay.
-    func fetch(_ callee: InstanceID, at endpoint: Endpoint, by flight: [UInt8]) {
+    func fetchConnection(_ callee: InstanceID, at endpoint: Endpoint, by flight: [UInt8]) {
         let neighbour = callees.first { $0.value.contains { $0.instance == callee } }?.key
         guard relaying != .off, fetching < Limits.fetchedCallsMaximum, let neighbour else { return }
         let loop = eventLoop
@@ -148,7 +152,7 @@ final class RelayServer {
                 let socket = RelayServer.connect(to: endpoint, saying: flight)
                 loop.execute {
                     desk.value.fetching -= 1
-                    if let socket { desk.value.hold(socket, for: callee, tell: [neighbour]) }
+                    if let socket { desk.value.holdConnection(socket, for: callee, tell: [neighbour]) }
                 }
             }
             fetching += 1
@@ -173,13 +177,13 @@ final class RelayServer {
     /// Joins the callee's connection to the waiting connection with this number.
     ///
     /// - Returns: false if no such connection is waiting.
-    func join(_ socket: Int32, _ number: CallbackID) -> Bool {
+    func spliceWaitingConnection(_ socket: Int32, _ number: CallbackID) -> Bool {
         guard let call = waiting.removeValue(forKey: number) else { return false }
         call.until.cancel()
         do throws(SystemError) {
             if splicer == nil {
                 splicer = try Splicer()
-                use(relaying)
+                setRelayingMode(relaying)
             }
             guard Socket.consumeCallbackPreamble(from: socket) else {
                 throw SystemError("recv", code: EPROTO)

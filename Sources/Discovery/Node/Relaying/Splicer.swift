@@ -40,7 +40,7 @@ final class Splicer: @unchecked Sendable {
         try startThread(named: "mesh-relay") {
             var loop = SplicerLoop(epoll, wake: self.wake)
             while true {
-                loop.turn()
+                loop.runOnce()
                 self.lock.withLock {
                     for pair in self.joining { loop.join(pair.0, pair.1) }
                     self.joining = []
@@ -57,7 +57,7 @@ final class Splicer: @unchecked Sendable {
     /// Starts forwarding bytes between two connected, non-blocking sockets, and takes ownership of both.
     func join(_ first: Int32, _ second: Int32) {
         lock.withLock { joining.append((first, second)) }
-        rouse()
+        wakeThread()
     }
 
     /// Sets the combined rate limit of all relayed connections.
@@ -65,10 +65,10 @@ final class Splicer: @unchecked Sendable {
     /// - Parameter rate: the limit in bytes per second, or nil for no limit.
     func limit(to rate: UInt64?) {
         lock.withLock { self.rate = rate }
-        rouse()
+        wakeThread()
     }
 
-    private func rouse() {
+    private func wakeThread() {
         var one: UInt64 = 1
         _ = write(wake, &one, 8)
     }
@@ -148,9 +148,9 @@ private struct SplicerLoop {
         ready += [first, second]
     }
 
-    mutating func turn() {
-        gather()
-        let count = mesh_epoll_ready(epoll, &events, Int32(events.count), wait)
+    mutating func runOnce() {
+        batchSmallReads()
+        let count = mesh_epoll_ready(epoll, &events, Int32(events.count), pollTimeout)
         var due = ready
         ready = []
         for event in events.prefix(Int(max(0, count))) {
@@ -161,11 +161,11 @@ private struct SplicerLoop {
             }
             due.append(event.descriptor)
         }
-        fill()
+        refillAllowance()
         for socket in due { serve(socket) }
     }
 
-    private mutating func gather() {
+    private mutating func batchSmallReads() {
         lately += moved
         let isLittle = moved < Self.pieceBytes
         moved = 0
@@ -178,12 +178,12 @@ private struct SplicerLoop {
     }
 
     /// The epoll timeout in milliseconds: the time until work is due without a new event, or -1 if there is none.
-    private var wait: Int32 {
+    private var pollTimeout: Int32 {
         if ready.isEmpty { return -1 }
         return rate != nil && allowance <= 0 ? 10 : 0
     }
 
-    private mutating func fill() {
+    private mutating func refillAllowance() {
         guard let rate else { return }
         let now = MonotonicTime.current()
         let more = Double((now - filledAt).nanoseconds) * Double(rate) / 1e9
@@ -201,16 +201,16 @@ private struct SplicerLoop {
         // Serve the opposite direction only if it has bytes waiting to be written to this socket.
         for direction in pair.directions
         where !direction.isOver && (direction.from == socket || direction.held > 0) {
-            switch move(direction) {
+            switch forward(direction) {
             case .waits: break
             case .goesOn: if !ready.contains(direction.from) { ready.append(direction.from) }
-            case .broken: return end(pair, isBroken: true)
+            case .broken: return closePair(pair, isBroken: true)
             }
         }
-        if pair.directions.allSatisfy(\.isOver) { return end(pair, isBroken: false) }
+        if pair.directions.allSatisfy(\.isOver) { return closePair(pair, isBroken: false) }
     }
 
-    private mutating func move(_ direction: Direction) -> Outcome {
+    private mutating func forward(_ direction: Direction) -> Outcome {
         var moved = 0
         while moved < Self.turnBytes {
             var isStuck = true
@@ -242,7 +242,7 @@ private struct SplicerLoop {
             }
             if direction.held == 0, let pipe = direction.pipe, isStuck || direction.hasEnded {
                 direction.pipe = nil
-                give(pipe)
+                recyclePipe(pipe)
             }
             if direction.hasEnded, direction.held == 0 {
                 direction.isOver = true
@@ -255,10 +255,10 @@ private struct SplicerLoop {
         return .goesOn
     }
 
-    private mutating func end(_ pair: Pair, isBroken: Bool) {
+    private mutating func closePair(_ pair: Pair, isBroken: Bool) {
         for direction in pair.directions {
             if let pipe = direction.pipe {
-                if direction.held == 0 { give(pipe) } else { close(pipe) }
+                if direction.held == 0 { recyclePipe(pipe) } else { close(pipe) }
             }
             pairs[direction.from] = nil
             ready.removeAll { $0 == direction.from }
@@ -275,7 +275,7 @@ private struct SplicerLoop {
         return (ends[0], ends[1])
     }
 
-    private mutating func give(_ pipe: (out: Int32, in: Int32)) {
+    private mutating func recyclePipe(_ pipe: (out: Int32, in: Int32)) {
         if pipes.count < Self.pipesKept { pipes.append(pipe) } else { close(pipe) }
     }
 

@@ -24,7 +24,7 @@ import Workloads
 /// Discovers the domain's other hosts through the DHT. Must be used on one event loop.
 final class InternetSearch {
     /// The inputs of a search, read when it begins.
-    struct Facts {
+    struct SearchInputs {
         var key: DiscoveryKey
         /// The port to announce, or nil if other hosts can't connect to this one.
         var port: UInt16?
@@ -34,7 +34,7 @@ final class InternetSearch {
     private(set) var status = InternetSearchStatus()
     private let eventLoop: any EventLoop
     private let logger: Logger
-    private let facts: () -> Facts?
+    private let facts: () -> SearchInputs?
     /// Called when the set of discovered endpoints that should be dialled changes.
     private let changed: () -> Void
     private var bootstrap: [String]
@@ -43,17 +43,17 @@ final class InternetSearch {
     private var isMissing = false
     /// The DHT keys whose lookups in the current search haven't finished.
     private var open: [DHTKey: Bool] = [:]
-    private var outcome = DHTNode.Outcome()
+    private var outcome = DHTNode.SearchOutcome()
     /// The known DHT nodes with which the next search starts, also in a restarted process.
     private var known: [DHTEndpoint]
-    private let file: TableNodesFile
+    private let file: DHTNodesFile
     private var met: Set<String> = []
     private var timer: Scheduled<Void>?
     private var isStopped = false
 
     init(
-        bootstrap: [String], _ file: TableNodesFile, logger: Logger, on eventLoop: any EventLoop,
-        facts: @escaping () -> Facts?, changed: @escaping () -> Void
+        bootstrap: [String], _ file: DHTNodesFile, logger: Logger, on eventLoop: any EventLoop,
+        facts: @escaping () -> SearchInputs?, changed: @escaping () -> Void
     ) {
         self.bootstrap = bootstrap
         self.file = file
@@ -65,48 +65,48 @@ final class InternetSearch {
         schedule()
     }
 
-    func use(_ bootstrap: [String]) {
+    func setBootstrapNodes(_ bootstrap: [String]) {
         guard bootstrap != self.bootstrap else { return }
         self.bootstrap = bootstrap
         known = []
-        hasten()
+        searchSoon()
     }
 
     func stop() {
         isStopped = true
         timer?.cancel()
-        process?.end()
+        process?.stop()
         process = nil
     }
 
     // MARK: Events from the node
 
-    func note(isMissing: Bool) {
+    func setHostsMissing(isMissing: Bool) {
         guard isMissing != self.isMissing else { return }
         self.isMissing = isMissing
-        plan.note(isMissing: isMissing, at: MonotonicTime.current())
+        plan.update(isMissing: isMissing, at: MonotonicTime.current())
         schedule()
     }
 
     /// Brings the next search forward. Called when this host's addresses have changed.
-    func hasten() {
-        plan.hasten(at: MonotonicTime.current())
+    func searchSoon() {
+        plan.scheduleSearchSoon(at: MonotonicTime.current())
         schedule()
     }
 
-    func hasFound(_ address: String) -> Bool { endpoints.wanted.contains(address) }
+    func hasFound(_ address: String) -> Bool { endpoints.activeAddresses.contains(address) }
 
-    func met(_ address: String) {
+    func recordConnection(_ address: String) {
         guard hasFound(address) else { return }
-        endpoints.met(address)
+        endpoints.markConnected(address)
         met.insert(address)
         status.met = UInt64(met.count)
         logger.info("discovered a host of this domain on the internet at \(address)")
     }
 
-    func parted(_ address: String) {
+    func recordDisconnection(_ address: String) {
         guard hasFound(address) else { return }
-        endpoints.parted(address, at: MonotonicTime.current())
+        endpoints.markDisconnected(address, at: MonotonicTime.current())
         met.remove(address)
         status.met = UInt64(met.count)
         changed()
@@ -122,18 +122,18 @@ final class InternetSearch {
         timer = eventLoop.assumeIsolated().scheduleTask(
             in: .nanoseconds(Int64(clamping: duration.nanoseconds))
         ) {
-            self.passTime()
+            self.handleTimer()
         }
     }
 
-    private func passTime() {
+    private func handleTimer() {
         let now = MonotonicTime.current()
-        let before = endpoints.wanted
+        let before = endpoints.activeAddresses
         endpoints.passTime(to: now)
         status.found = UInt64(endpoints.count)
-        if endpoints.wanted != before { changed() }
+        if endpoints.activeAddresses != before { changed() }
         if let next = plan.next, next <= now {
-            plan.begin()
+            plan.searchStarted()
             search()
         }
         schedule()
@@ -142,7 +142,7 @@ final class InternetSearch {
     // MARK: Searching
 
     private func search() {
-        guard known.isEmpty else { return ask(known) }
+        guard known.isEmpty else { return startLookups(known) }
         let names = bootstrap
         NIOThreadPool.singleton.runIfActive(eventLoop: eventLoop) { InternetSearch.resolve(names) }
             .assumeIsolated()
@@ -151,18 +151,18 @@ final class InternetSearch {
                 if found.isEmpty {
                     self.fail("cannot resolve any of these names: \(names.joined(separator: ", "))")
                 } else {
-                    self.ask(found.compactMap { DHTEndpoint($0) })
+                    self.startLookups(found.compactMap { DHTEndpoint($0) })
                 }
             }
     }
 
-    private func ask(_ entries: [DHTEndpoint]) {
+    private func startLookups(_ entries: [DHTEndpoint]) {
         guard !isStopped else { return }
         guard let facts = facts() else { return fail("this host has no certificate") }
         if process == nil {
             do throws(SystemError) {
                 process = try RendezvousProcess(
-                    on: eventLoop, report: { [unowned self] in heard($0) },
+                    on: eventLoop, report: { [unowned self] in handleReport($0) },
                     ended: { [unowned self] in
                         process = nil
                         known = []
@@ -170,36 +170,36 @@ final class InternetSearch {
                     })
             } catch { return fail("\(error)") }
         }
-        process?.order(.begin(at: Array(entries.prefix(RendezvousLimits.entriesMaximum))))
-        outcome = DHTNode.Outcome()
+        process?.send(.begin(at: Array(entries.prefix(RendezvousLimits.entriesMaximum))))
+        outcome = DHTNode.SearchOutcome()
         let (today, other) = facts.key.rendezvousKeys(at: Now.current().wall)
         open = [:]
         for (bytes, port) in [(today, facts.port), (other, nil)] {
             guard let key = DHTKey(bytes) else { continue }
             open[key] = true
-            process?.order(.search(key, port: port))
+            process?.send(.search(key, port: port))
         }
     }
 
-    private func heard(_ report: RendezvousReport) {
+    private func handleReport(_ report: RendezvousReport) {
         switch report {
         case .found(let found, let key):
             guard isMissing, open[key] != nil else { return }
-            endpoints.name(found.map { "\($0.endpoint)" }, at: MonotonicTime.current())
+            endpoints.recordFound(found.map { "\($0.endpoint)" }, at: MonotonicTime.current())
             schedule()
         case .ended(let key, let part):
             guard open.removeValue(forKey: key) != nil else { return }
             // Take the maximum instead of the sum, because both lookups query many of the same DHT nodes.
             outcome.answered = max(outcome.answered, part.answered)
             outcome.kept += part.kept
-            if open.isEmpty { end() }
+            if open.isEmpty { finishSearch() }
         case .knows(let endpoints, _):
             known = endpoints
-            file.keep(endpoints, of: bootstrap)
+            file.save(endpoints, of: bootstrap)
         }
     }
 
-    private func end() {
+    private func finishSearch() {
         guard outcome.answered > 0 else {
             known = []
             return fail("no DHT node responded; check that outbound UDP is allowed")
@@ -213,7 +213,7 @@ final class InternetSearch {
         status.searches += 1
         status.answered = UInt64(outcome.answered)
         status.kept = UInt64(outcome.kept)
-        plan.end(hasFailed: false, at: MonotonicTime.current())
+        plan.searchFinished(hasFailed: false, at: MonotonicTime.current())
         schedule()
     }
 
@@ -222,7 +222,7 @@ final class InternetSearch {
         if status.problem != problem { logger.notice("internet discovery failed: \(problem)") }
         status.problem = problem
         open = [:]
-        plan.end(hasFailed: true, at: MonotonicTime.current())
+        plan.searchFinished(hasFailed: true, at: MonotonicTime.current())
         schedule()
     }
 
@@ -237,29 +237,31 @@ final class InternetSearch {
 
 extension Neighbours {
     /// Starts, updates or stops internet discovery according to the config and the domain's policy.
-    func searchInternet() {
+    func updateInternetSearch() {
         guard hasBegun else { return }
         guard configuration.discovers(by: .internet) || delegate.isSearchedOnInternet else {
             guard let search = internet else { return }
             internet = nil
             search.stop()
-            return perform(neighbourhood.find([], at: MonotonicTime.current()))
+            return perform(neighbourhood.setDiscoveredAddresses([], at: MonotonicTime.current()))
         }
         let bootstrap =
             configuration.bootstrap.isEmpty ? NodeConfiguration.usualBootstrap : configuration.bootstrap
-        if let internet { return internet.use(bootstrap) }
+        if let internet { return internet.setBootstrapNodes(bootstrap) }
         internet = InternetSearch(
-            bootstrap: bootstrap, TableNodesFile(path: tableNodesFile, logger: logger), logger: logger,
+            bootstrap: bootstrap, DHTNodesFile(path: tableNodesFile, logger: logger), logger: logger,
             on: eventLoop,
             facts: { [unowned self] in
                 guard let key = discoveryKey else { return nil }
                 let port = reach.isReachable == false ? nil : presence.endpoints.first?.port
-                return InternetSearch.Facts(key: key, port: port)
+                return InternetSearch.SearchInputs(key: key, port: port)
             },
             changed: { [unowned self] in
                 guard let internet else { return }
-                perform(neighbourhood.find(internet.endpoints.wanted, at: MonotonicTime.current()))
+                perform(
+                    neighbourhood.setDiscoveredAddresses(
+                        internet.endpoints.activeAddresses, at: MonotonicTime.current()))
             })
-        internet?.note(isMissing: neighbourhood.isMissingHosts)
+        internet?.setHostsMissing(isMissing: neighbourhood.isMissingHosts)
     }
 }

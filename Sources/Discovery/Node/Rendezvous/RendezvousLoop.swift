@@ -26,7 +26,7 @@ struct RendezvousLoop {
         var waited = ([RendezvousProcess.channel] + sockets.map(\.descriptor)).map(Poll.Source.input)
         while true {
             guard wait(&waited) else { continue }
-            if waited[0].isReady, !takeOrders(using: &numbers) { return }
+            if waited[0].isReady, !readCommands(using: &numbers) { return }
             for (index, socket) in sockets.enumerated() where waited[index + 1].isReady {
                 receive(from: socket.descriptor, using: &numbers)
             }
@@ -42,7 +42,7 @@ struct RendezvousLoop {
     }
 
     /// Reads and executes commands from the node. Returns false if the node has closed the channel or sent an invalid command.
-    private mutating func takeOrders(using numbers: inout some RandomNumberGenerator) -> Bool {
+    private mutating func readCommands(using numbers: inout some RandomNumberGenerator) -> Bool {
         let count = recv(RendezvousProcess.channel, &buffer, buffer.count, Int32(MSG_DONTWAIT))
         guard count > 0 else { return count < 0 && (errno == EAGAIN || errno == EINTR) }
         pending += buffer[..<count]
@@ -50,8 +50,8 @@ struct RendezvousLoop {
             while let body = try LengthPrefix.takeFrame(
                 from: &pending, atMost: RendezvousProcess.frameBytesMaximum)
             {
-                guard let order = RendezvousOrder(canonical: body) else { return false }
-                perform(worker.take(order, at: MonotonicTime.current(), using: &numbers))
+                guard let order = RendezvousRequest(canonical: body) else { return false }
+                perform(worker.handleRequest(order, at: MonotonicTime.current(), using: &numbers))
             }
         } catch { return false }
         return true
@@ -72,12 +72,12 @@ struct RendezvousLoop {
             case .send(let datagram, let endpoint):
                 guard let socket = sockets.first(where: { $0.isIPv4 == endpoint.isIPv4 }) else { continue }
                 Socket.sendDatagram(datagram, by: socket.descriptor, to: endpoint.endpoint)
-            case .report(let report): tell(report.encoded())
+            case .report(let report): sendReport(report.encoded())
             }
         }
     }
 
-    private func tell(_ body: [UInt8]) {
+    private func sendReport(_ body: [UInt8]) {
         // Errors are ignored, because the next wait detects the closed channel.
         try? FramedStream(descriptor: RendezvousProcess.channel).write(body)
     }

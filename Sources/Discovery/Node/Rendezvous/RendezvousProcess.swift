@@ -12,7 +12,7 @@ import Transport
 /// A handle to the DHT child process, which exits when its channel closes. Must be used on one event loop.
 final class RendezvousProcess {
     /// The descriptor number of the control channel in the child process. Its UDP sockets follow.
-    static let channel: Int32 = NodePart.firstDescriptor
+    static let channel: Int32 = NodeSubprocess.firstDescriptor
     /// The maximum size of a control message. The longest one lists 64 endpoints.
     static let frameBytesMaximum = 4_096
 
@@ -25,7 +25,7 @@ final class RendezvousProcess {
 
     /// Starts the child process.
     ///
-    /// - Parameter ended: called with the reason when the process exits, unless `end` was called.
+    /// - Parameter ended: called with the reason when the process exits, unless `stop` was called.
     init(
         on eventLoop: any EventLoop, report: @escaping (RendezvousReport) -> Void,
         ended: @escaping (String) -> Void
@@ -40,7 +40,7 @@ final class RendezvousProcess {
         defer { for descriptor in sockets + [ends.1] { close(descriptor) } }
         do throws(SystemError) {
             guard !sockets.isEmpty else { throw SystemError("UDP sockets", code: EAFNOSUPPORT) }
-            let processID = try NodePart.start("rendezvous", handing: [ends.1] + sockets)
+            let processID = try NodeSubprocess.start("rendezvous", handing: [ends.1] + sockets)
             connect(ends.0, to: processID)
         } catch {
             close(ends.0)
@@ -48,12 +48,12 @@ final class RendezvousProcess {
         }
     }
 
-    func order(_ order: RendezvousOrder) {
+    func send(_ order: RendezvousRequest) {
         let frame = ByteBuffer(framing: order.encoded())
         if let connection { connection.writeAndFlush(frame, promise: nil) } else { waiting.append(frame) }
     }
 
-    func end() {
+    func stop() {
         isEnding = true
         connection?.close(promise: nil)
     }
@@ -102,7 +102,7 @@ final class RendezvousProcess {
         eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(100)) { self.wait(for: processID) }
     }
 
-    fileprivate func heard(_ body: [UInt8]) {
+    fileprivate func handleFrame(_ body: [UInt8]) {
         guard !isEnding else { return }
         guard let message = RendezvousReport(canonical: body) else {
             connection?.close(promise: nil)
@@ -118,7 +118,9 @@ private final class ReportReader: ChannelInboundHandler {
     private let process: RendezvousProcess
     init(process: RendezvousProcess) { self.process = process }
 
-    func channelRead(context: ChannelHandlerContext, data: NIOAny) { process.heard(unwrapInboundIn(data)) }
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        process.handleFrame(unwrapInboundIn(data))
+    }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) { context.close(promise: nil) }
 }

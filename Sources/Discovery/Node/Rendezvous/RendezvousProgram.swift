@@ -11,17 +11,18 @@ enum RendezvousProgram {
     /// Serves the node's control channel, inherited as descriptor 3, until it closes. The next descriptors are bound UDP sockets,
     /// one per address family.
     static func run() -> Int32 {
-        guard kind(of: RendezvousProcess.channel) == [AF_UNIX, Int32(SOCK_STREAM.rawValue)] else {
+        guard socketDomainAndType(of: RendezvousProcess.channel) == [AF_UNIX, Int32(SOCK_STREAM.rawValue)]
+        else {
             NodeProgram.printError("this process is started by mesh-node and cannot be run directly")
             return NodeProgram.failure
         }
         var sockets: [(descriptor: Int32, isIPv4: Bool)] = []
         for descriptor in [RendezvousProcess.channel + 1, RendezvousProcess.channel + 2] {
-            let kind = kind(of: descriptor)
+            let kind = socketDomainAndType(of: descriptor)
             guard kind[1] == Int32(SOCK_DGRAM.rawValue) else { continue }
             if kind[0] == AF_INET || kind[0] == AF_INET6 { sockets.append((descriptor, kind[0] == AF_INET)) }
         }
-        do { try NodePart.keepOnly(3) } catch {
+        do { try NodeSubprocess.closeDescriptorsBeyond(3) } catch {
             NodeProgram.printError("\(error)")
             return NodeProgram.failure
         }
@@ -36,7 +37,7 @@ enum RendezvousProgram {
         return 0
     }
 
-    private static func kind(of descriptor: Int32) -> [Int32] {
+    private static func socketDomainAndType(of descriptor: Int32) -> [Int32] {
         [SO_DOMAIN, SO_TYPE].map { Socket.value(.general($0), of: descriptor) ?? -1 }
     }
 }

@@ -18,27 +18,27 @@ struct InstanceDirectories {
     init(paths: MeshPaths) { self.paths = paths }
 
     /// Starts tracking an instance's directory. Returns false, and leaves it alone, if `path` isn't that instance's directory.
-    mutating func came(_ instance: InstanceID, _ path: String, launcherLives: Bool) -> Bool {
+    mutating func track(_ instance: InstanceID, _ path: String, launcherLives: Bool) -> Bool {
         guard path == paths.instanceDirectory(instance) else { return false }
         directories[instance] = Directory(path: path, launcherLives: launcherLives)
         return true
     }
 
     /// Records that an instance's sidecar has exited. Returns its directory if it can now be removed.
-    mutating func left(_ instance: InstanceID) -> String? {
+    mutating func sidecarExited(_ instance: InstanceID) -> String? {
         directories[instance]?.hasLeft = true
-        return takeIfOver(instance)
+        return takeIfAbandoned(instance)
     }
 
-    mutating func launcherEnded(_ instance: InstanceID) -> String? {
+    mutating func launcherExited(_ instance: InstanceID) -> String? {
         directories[instance]?.launcherLives = false
-        return takeIfOver(instance)
+        return takeIfAbandoned(instance)
     }
 
     /// Whether any directory whose sidecar has exited is waiting for its launcher to exit too.
-    var isWaiting: Bool { directories.values.contains { $0.hasLeft } }
+    var hasPendingRemovals: Bool { directories.values.contains { $0.hasLeft } }
 
-    private mutating func takeIfOver(_ instance: InstanceID) -> String? {
+    private mutating func takeIfAbandoned(_ instance: InstanceID) -> String? {
         guard let directory = directories[instance], directory.hasLeft, !directory.launcherLives else {
             return nil
         }

@@ -36,11 +36,11 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
     private var configurationProblem = ""
     private var askingForReload: [TopicTable.Client] = []
     private var waitingForReload: [TopicTable.Client] = []
-    private var trustStamp: [DomainFiles.Stamp] = []
+    private var trustStamp: [DomainFiles.FileVersion] = []
     private(set) var bundle: TrustBundle?
     private var isRestoringPolicy = false
     private var policyRetry: Scheduled<Void>?
-    private lazy var notice = PolicyNotice(path: directory.paths.issuerSocket, eventLoop: eventLoop)
+    private lazy var notice = IssuerPolicyNotifier(path: directory.paths.issuerSocket, eventLoop: eventLoop)
     private var deadline: (time: MonotonicTime, timer: Scheduled<Void>)?
     private var idleTimer: Scheduled<Void>?
 
@@ -86,28 +86,28 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
             logger.critical("cannot listen on the topics socket: \(error)")
             exit(NodeProgram.failure)
         }
-        considerIdleness()
+        updateIdleTimer()
     }
 
     /// Applies the node's config file, and connects to other hosts' nodes as it specifies. An invalid file is logged and not applied.
-    func meet(_ configuration: NodeConfigurationFile.Outcome) {
+    func applyConfiguration(_ configuration: NodeConfigurationFile.Outcome) {
         configurationProblem = ""
         switch configuration {
-        case .absent: meet(NodeConfiguration())
+        case .absent: applyConfiguration(NodeConfiguration())
         case .invalid(let problem):
             configurationProblem = problem
             for line in problem.split(separator: "\n") { logger.error("\(line)") }
             let instead =
                 neighbours == nil ? "this node won't connect to other hosts" : "keeping the previous config"
             logger.error("the config file was not applied: \(instead)")
-        case .read(let configuration): meet(configuration)
+        case .read(let configuration): applyConfiguration(configuration)
         }
     }
 
-    private func meet(_ configuration: NodeConfiguration) {
-        defer { considerIdleness() }
+    private func applyConfiguration(_ configuration: NodeConfiguration) {
+        defer { updateIdleTimer() }
         handle(.zone(configuration.zone.last.flatMap { Zone($0) }))
-        if let neighbours { return neighbours.change(to: configuration) }
+        if let neighbours { return neighbours.reconfigure(to: configuration) }
         guard !configuration.listen.isEmpty || !configuration.otherSeeds.isEmpty else { return }
         let neighbours = Neighbours(
             configuration, directory.paths, logger: logger, on: eventLoop, delegate: self)
@@ -124,33 +124,37 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
     }
 
     func reload(_ configuration: NodeConfigurationFile.Outcome) {
-        meet(configuration)
+        applyConfiguration(configuration)
         if configurationProblem.isEmpty { logger.info("reloaded the config file") }
         for client in waitingForReload {
-            perform(.send(client, configurationProblem.isEmpty ? .status(table.status) : .refused(problem)))
+            perform(
+                .send(
+                    client,
+                    configurationProblem.isEmpty ? .status(table.status) : .refused(currentConfigurationError)
+                ))
         }
         waitingForReload = []
     }
 
     /// The problem with the config file, or with applying it; shortened to fit a message.
-    private var problem: String {
-        let problem = configurationProblem.isEmpty ? neighbours?.problem ?? "" : configurationProblem
+    private var currentConfigurationError: String {
+        let problem = configurationProblem.isEmpty ? neighbours?.listenErrors ?? "" : configurationProblem
         return String(problem.prefix(Limits.logLineBytesMaximum / 4))
     }
 
-    func trustIsThere() { refreshTrust() }
+    func reloadTrustBundle() { refreshTrust() }
     func handleNeighbour(_ input: TopicTable.Input) {
         handle(input)
         switch input {
-        case .hostIsLinked, .reachable: neighbours?.know(table.hosts(at: .current()))
+        case .hostIsLinked, .reachable: neighbours?.updateKnownHosts(table.hosts(at: .current()))
         default: break
         }
     }
     var hosts: [KnownHost] { table.hosts(at: .current()) }
     var revokedKeyIDs: Set<[UInt8]> { table.revokedIssuers }
-    var furtherCallees: [RelayedCallee] { table.furtherCallees }
+    var indirectCallees: [RelayedCallee] { table.calleesOnUnconnectedHosts }
 
-    func isRemoved(_ link: NeighbourLink) -> Bool { link.isOf(table.revokedIssuers) }
+    func isRemoved(_ link: NeighbourLink) -> Bool { link.isCertifiedByAny(table.revokedIssuers) }
     func removalMessages(after message: NodeMessage?) -> [NodeMessage] {
         table.removalMessages(after: message)
     }
@@ -180,7 +184,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         case .register, .renew:
             refreshTrust()
             watchProcess(of: connection, client)
-            tellTrust(to: [client])
+            sendBundleSequence(to: [client])
         case .subscribe, .policy, .status: refreshTrust()
         default: break
         }
@@ -208,15 +212,15 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         watchedClients.insert(client)
     }
 
-    func processEnded(_ token: ProcessWatch.Token) {
+    func handleProcessExit(_ token: ProcessWatch.Token) {
         switch watched.removeValue(forKey: token) {
         case .client(let client, let process)?:
             watchedClients.remove(client)
-            neighbours?.calls.ended(process)
+            neighbours?.calls.removeProcess(process)
             handle(.processEnded(client))
         case .launcher(let instance)?:
-            if let directory = directories.launcherEnded(instance) { remove(directory) }
-            considerIdleness()
+            if let directory = directories.launcherExited(instance) { remove(directory) }
+            updateIdleTimer()
         case nil: break
         }
     }
@@ -228,26 +232,26 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         table.handle(input, at: .current(), effects: &effects)
         for effect in effects { perform(effect) }
         setTimer()
-        considerIdleness()
+        updateIdleTimer()
     }
 
     private func perform(_ effect: TopicTable.Effect) {
         switch effect {
         case .send(let client, .status(var status)):
             status.processID = getpid()
-            status.configurationProblem = problem
-            neighbours?.describeReach(in: &status)
+            status.configurationProblem = currentConfigurationError
+            neighbours?.addReachability(in: &status)
             connections[client]?.send(NodeMessage.status(status).encoded())
         case .send(let client, let message): connections[client]?.send(message.encoded())
         case .persist(let bytes): persist(bytes)
         case .persistPolicy: persistPolicies()
         case .instanceCame(let instance, let path, let launcher):
-            instanceCame(instance, path, launcher: launcher)
+            trackInstanceDirectory(instance, path, launcher: launcher)
         case .instanceLeft(let instance, _):
-            if let directory = directories.left(instance) { remove(directory) }
+            if let directory = directories.sidecarExited(instance) { remove(directory) }
         case .tell(let neighbour, let message): neighbours?.send(message, to: neighbour)
-        case .replace(let neighbour, let reason): neighbours?.replace(neighbour, because: reason)
-        case .dismiss(let guest, let reason): neighbours?.dismiss(guest, because: reason)
+        case .replace(let neighbour, let reason): neighbours?.replaceNeighbour(neighbour, because: reason)
+        case .dismiss(let guest, let reason): neighbours?.disconnectGuest(guest, because: reason)
         case .reload(let client):
             askingForReload.append(client)
             // Signal the main thread to reload, because it may block while the config compiler runs.
@@ -257,35 +261,36 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
                 let why = "this node has no listen address, so no host can join; see mesh node status"
                 return perform(.send(client, .refused(why)))
             }
-            do throws(FileError) { try neighbours.expect(secret, for: duration, at: addresses) } catch {
+            do throws(FileError) { try neighbours.addInvitation(secret, for: duration, at: addresses) } catch
+            {
                 return perform(.send(client, .refused("\(error)")))
             }
             perform(.send(client, .status(table.status)))
-        case .listen(let topics): neighbours?.presence.listen(to: topics)
-        case .seek(let host, let endpoints): neighbours?.seek(host, at: endpoints)
-        case .miss(let hosts): neighbours?.presence.miss(hosts)
+        case .listen(let topics): neighbours?.presence.announceSubscriptions(to: topics)
+        case .seek(let host, let endpoints): neighbours?.probeHost(host, at: endpoints)
+        case .miss(let hosts): neighbours?.presence.reportMissingHosts(hosts)
         case .persistHosts(let bytes): persist(hosts: bytes)
-        case .persistZone(let zone): ZoneFile.keep(zone, directory.paths, logger)
+        case .persistZone(let zone): ZoneFile.save(zone, directory.paths, logger)
         case .probe(let neighbour, let port): neighbours?.probe(neighbour, port: port)
         case .wasProbed(let neighbour, let isReached, let seenAt):
-            neighbours?.wasProbed(by: neighbour, isReached: isReached, seenAt: seenAt)
+            neighbours?.handleProbeResult(by: neighbour, isReached: isReached, seenAt: seenAt)
         case .renewIssuer(let neighbour, let request): neighbours?.renewIssuer(of: neighbour, request)
         case .takeIssuer(let certificate):
-            neighbours?.takeIssuer(certificate) { [unowned self] in refreshTrust() }
+            neighbours?.installCertificate(certificate) { [unowned self] in refreshTrust() }
         case .answers(let client, let topic, let key, let instance):
             guard let process = connections[client]?.peer.processID else { return }
-            neighbours?.answers(process, topic, key, of: instance)
+            neighbours?.registerSidecarKey(process, topic, key, of: instance)
         case .awaits(let client, let number):
             guard let process = connections[client]?.peer.processID else { return }
-            neighbours?.calls.awaits(process, number)
+            neighbours?.calls.expectCallback(process, number)
         case .relay(let neighbour, let callees, let isAll):
-            neighbours?.relays.take(callees, isAll: isAll, of: neighbour)
-        case .isRelay(let neighbour, let isWilling): neighbours?.isRelay(neighbour, isWilling)
+            neighbours?.relays.registerCallees(callees, isAll: isAll, of: neighbour)
+        case .isRelay(let neighbour, let isWilling): neighbours?.handleRelayReply(neighbour, isWilling)
         case .fetch(let client, let number, let neighbour):
             guard let endpoint = neighbours?.endpoint(of: neighbour) else { return }
             perform(.send(client, .reach(.fetch(number, at: [endpoint]))))
         case .passOn(let number, let callee, let neighbour):
-            neighbours?.fetch(number, for: callee, from: neighbour)
+            neighbours?.fetchRelayedConnection(number, for: callee, from: neighbour)
         case .stop: stop("`mesh node stop`")
         case .log(let level, let text): logger.log(level: Logger.Level(level), "\(text)")
         }
@@ -313,19 +318,19 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
 
     /// Reads the trust bundle when it first appears and whenever it has changed.
     private func refreshTrust() {
-        let stamp = DomainFiles.stamp(directory.paths)
+        let stamp = DomainFiles.fileVersion(directory.paths)
         guard stamp != trustStamp || !table.hasTrust else { return }
         do {
-            guard let published = try DomainFiles.published(in: directory.paths) else { return }
+            guard let published = try DomainFiles.readPublicData(in: directory.paths) else { return }
             let former = bundle
             trustStamp = stamp
             bundle = published.bundle
             handle(.trust(published.bundle, published.discoveryKey))
             if let former {
-                tellTrust(to: watchedClients)
-                neighbours?.follow(published.bundle, after: former)
+                sendBundleSequence(to: watchedClients)
+                neighbours?.handleTrustChange(published.bundle, after: former)
             } else {
-                restore()
+                restoreInstanceRecords()
                 restorePolicy()
                 restoreHosts()
             }
@@ -336,12 +341,12 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
 
     /// Sends clients the trust bundle's sequence number if it has manager statements. Sidecars get a bundle only with a
     /// certificate, and renew immediately when they learn of other managers.
-    private func tellTrust(to clients: Set<TopicTable.Client>) {
+    private func sendBundleSequence(to clients: Set<TopicTable.Client>) {
         guard let bundle, !bundle.roster.statements.isEmpty else { return }
         for client in clients { perform(.send(client, .trust(sequence: bundle.sequence))) }
     }
 
-    private func restore() {
+    private func restoreInstanceRecords() {
         do {
             guard let bytes = try memory.read() else { return }
             let (memories, isWhole) = try SavedInstanceRecord.decodeList(bytes)
@@ -364,7 +369,9 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         defer { isRestoringPolicy = false }
         do {
             for bytes in try PolicyFiles.read(directory.paths) { handle(.savedPolicy(bytes)) }
-            for bytes in try PolicyFiles.readReplaced(directory.paths) { table.recall(replacedPolicy: bytes) }
+            for bytes in try PolicyFiles.readReplaced(directory.paths) {
+                table.restore(replacedPolicy: bytes)
+            }
         } catch {
             // Continue without the policy. Sidecars whose certificates require it block all traffic, and a neighbour may send it again.
             logger.error("\(error)")
@@ -378,7 +385,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
                 return
             }
             handle(.savedHosts(bytes))
-            neighbours?.know(table.hosts(at: .current()))
+            neighbours?.updateKnownHosts(table.hosts(at: .current()))
         } catch { logger.error("\(error)") }
     }
 
@@ -389,7 +396,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
             try Directory.makePrivate(Directory.parent(of: path))
             try FileBytes.replace(path, with: bytes, isDurable: false)
         } catch { logger.error("\(error)") }
-        neighbours?.know(table.hosts(at: .current()))
+        neighbours?.updateKnownHosts(table.hosts(at: .current()))
     }
 
     private func persistPolicies() {
@@ -399,34 +406,34 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         policyRetry?.cancel()
         policyRetry = nil
         do {
-            try PolicyFiles.keep(table.signedPolicies.map(\.encoded), directory.paths)
+            try PolicyFiles.save(table.signedPolicies.map(\.encoded), directory.paths)
             notice.send()
-            try PolicyFiles.keep(replaced: table.replacedPolicies.map(\.encoded), directory.paths)
+            try PolicyFiles.save(replaced: table.replacedPolicies.map(\.encoded), directory.paths)
         } catch {
             // Keep retrying, because the issuer and the runner learn of revocations only from these files.
             if !isRetry { logger.error("cannot save the policy yet: \(error); retrying every 2 s") }
             policyRetry = eventLoop.assumeIsolated().scheduleTask(in: .seconds(2)) { self.persistPolicies() }
         }
-        neighbours?.part(from: table.revokedIssuers)
-        neighbours?.searchInternet()
+        neighbours?.disconnectRevoked(from: table.revokedIssuers)
+        neighbours?.updateInternetSearch()
         // Reevaluate the manager statements, because a takeover may be acceptable under the new policy.
-        neighbours?.learnSoon()
+        neighbours?.scheduleStatementImport()
     }
 
     private func persist(_ bytes: [UInt8]) {
         do {
-            try memory.append(bytes) { table.savedMemories(at: .current()) }
+            try memory.append(bytes) { table.encodedInstanceRecords(at: .current()) }
         } catch {
             logger.error("\(error)")
         }
     }
 
-    private func instanceCame(_ instance: InstanceID, _ path: String, launcher: Int32) {
+    private func trackInstanceDirectory(_ instance: InstanceID, _ path: String, launcher: Int32) {
         var isWatched = false
         if launcher > 0 {
             let pidfd = mesh_pidfd_open(launcher)
             let token = pidfd < 0 ? nil : watch.watch(pidfd: pidfd)
-            let problem = WatchProblem(errno)
+            let problem = ProcessWatchError(errno)
             if let token {
                 watched[token] = .launcher(instance)
                 isWatched = true
@@ -435,7 +442,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
                 return logger.warning("launcher \(launcher) \(problem)")
             }
         }
-        if !directories.came(instance, path, launcherLives: isWatched) {
+        if !directories.track(instance, path, launcherLives: isWatched) {
             logger.notice("\(path) isn't the directory of instance \(instance); it won't be removed")
         }
     }
@@ -452,9 +459,10 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
     // MARK: Exiting
 
     /// Schedules the process's exit while the node is idle, and cancels it otherwise.
-    private func considerIdleness() {
+    private func updateIdleTimer() {
         let isIdle =
-            table.isIdle && connections.isEmpty && !directories.isWaiting && neighbours?.areWanted != true
+            table.isIdle && connections.isEmpty && !directories.hasPendingRemovals
+            && neighbours?.isNeededByOtherHosts != true
         if !isIdle {
             idleTimer?.cancel()
             idleTimer = nil
@@ -463,17 +471,17 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
                 in: .nanoseconds(Int64(Limits.nodeIdleDelay.nanoseconds))
             ) {
                 self.idleTimer = nil
-                self.retire()
+                self.exitIfStillIdle()
             }
         }
     }
 
-    private func retire() {
+    private func exitIfStillIdle() {
         let paths = directory.paths
-        let isRetired = directory.retire(listeners: [
+        let isRetired = directory.removeSocketsIfIdle(listeners: [
             (paths.topicsSocket, sockets.topics), (paths.issuerSocket, sockets.issuer),
         ])
-        guard isRetired else { return considerIdleness() }
+        guard isRetired else { return updateIdleTimer() }
         unlink(paths.callsSocket)
         logger.info("node \(getpid()) exiting: idle")
         exit(0)
@@ -481,8 +489,8 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
 
     /// Exits if the node's lock or socket files were removed, because clients can no longer find it. Its systemd unit or the next
     /// sidecar starts a new node, so two never run for long.
-    func checkDirectory() {
-        guard !directory.isComplete else { return }
+    func exitIfFilesRemoved() {
+        guard !directory.hasAllFiles else { return }
         stop("its files in \(directory.paths.nodeDirectory) were removed", exitCode: NodeProgram.failure)
     }
 

@@ -37,7 +37,7 @@ package struct MeetingNode {
     var neighbourhood = Neighbourhood()
     var credential: Credential!
     var sequence: UInt64 = 0
-    var topics = HostTopics()
+    var topics = HostTopicFilter()
     /// The hosts that this one reports as missing, encoded.
     var missed: [UInt8] = []
     /// The host's announcement for LAN discovery.

@@ -101,7 +101,7 @@ package struct MeetingWorld {
         nodes[index].neighbourhood = old.isGuest ? Neighbourhood(guest: old.name) : Neighbourhood()
         nodes[index].credential = domain.credential(.host(old.name), on: old.name, &random)
         nodes[index].sequence = 0
-        nodes[index].topics = HostTopics()
+        nodes[index].topics = HostTopicFilter()
         hand(.trust(domain.bundle, domain.discoveryKey), to: index)
         hand(.saved((try? SavedInstanceRecord.decodeList(old.savedMemories).memories) ?? []), to: index)
         if let saved = old.savedHosts { hand(.savedHosts(saved), to: index) }
@@ -109,7 +109,7 @@ package struct MeetingWorld {
         for event in [Event.look(index, run: run), .announce(index, run: run), .renew(index, run: run)] {
             take(event)
         }
-        follow(nodes[index].neighbourhood.follow(nodes[index].configuration, at: now), index)
+        follow(nodes[index].neighbourhood.applyConfiguration(nodes[index].configuration, at: now), index)
         know(index)
         hand(.connected(MeetingNode.listener, userID: 0), to: index)
         for name in old.listensTo.sorted() { subscribe(index, to: name) }
@@ -185,7 +185,8 @@ package struct MeetingWorld {
             let node = nodes[index]
             know(index)
             follow(
-                nodes[index].neighbourhood.stand(at: [node.address], called: [node.endpoint], at: now), index)
+                nodes[index].neighbourhood.updateOwnAddresses(
+                    at: [node.address], called: [node.endpoint], at: now), index)
             if node.table.hosts(at: time).first(where: \.isOwn).map({ $0.endpoints != [node.endpoint] })
                 ?? false
             {
@@ -206,7 +207,7 @@ package struct MeetingWorld {
         case .fail(let index, let run, let address):
             guard isCurrent(index, run) else { return }
             follow(
-                nodes[index].neighbourhood.parted(
+                nodes[index].neighbourhood.connectionEnded(
                     nil, from: address, because: "nobody is there", at: now, chance: random.next()), index)
         case .word(let place, let fromFirst, let message):
             guard connections[place].isOpen else { return }
@@ -294,7 +295,7 @@ package struct MeetingWorld {
 
     private mutating func meet(_ end: End, _ host: String, _ position: Int) {
         let index = end.node
-        if let dialled = end.dialled, !nodes[index].neighbourhood.isWanted(dialled) {
+        if let dialled = end.dialled, !nodes[index].neighbourhood.isDialTarget(dialled) {
             connections[position].isOpen = false
             return leave(end)
         }
@@ -304,7 +305,8 @@ package struct MeetingWorld {
         }
         nodes[index].links[end.link] = position
         follow(
-            nodes[index].neighbourhood.met(end.link, host, at: end.dialled, from: end.address, at: now), index
+            nodes[index].neighbourhood.connectionEstablished(
+                end.link, host, at: end.dialled, from: end.address, at: now), index
         )
         hand(.neighbourCame(end.link, host: host), to: index)
         hand(.hostIsLinked(host, issuerKeyID: keyID(of: host), true), to: index)
@@ -338,7 +340,7 @@ package struct MeetingWorld {
 
     private mutating func leave(_ end: End) {
         follow(
-            nodes[end.node].neighbourhood.parted(
+            nodes[end.node].neighbourhood.connectionEnded(
                 end.link, from: end.dialled, because: "closed", at: now, chance: random.next()), end.node)
     }
 
@@ -371,7 +373,7 @@ package struct MeetingWorld {
 
     private mutating func know(_ index: Int) {
         let hosts = nodes[index].table.hosts(at: time)
-        follow(nodes[index].neighbourhood.know(hosts, at: now), index)
+        follow(nodes[index].neighbourhood.updateKnownHosts(hosts, at: now), index)
     }
 
     private mutating func announce(_ index: Int) {
@@ -383,7 +385,7 @@ package struct MeetingWorld {
             certificate: credential.certificate, incarnation: 1, sequence: node.sequence,
             timeToLive: Limits.announcementLife, endpoints: [node.endpoint], versions: 1...1)
         announcement.capabilities = Announcement.acceptsGuests
-        announcement.extensions[HostTopics.key] = node.topics.bytes
+        announcement.extensions[HostTopicFilter.key] = node.topics.bytes
         announcement.extensions[KnownHost.missedKey] = node.missed.isEmpty ? nil : node.missed
         let chain = CertificateChain(leaf: credential.certificate, issuer: credential.chain[0])
         let bytes = try! announcement.signed(by: credential.signingKey)

@@ -32,11 +32,11 @@ extension OverlayWorld {
         nodes[place].receivedBytes += UInt32(settings.itemBytes)
         let updates = items[item]
         guard updates.isGenuine, updates.domain == nodes[place].domain else {
-            return act(to) { $0.gossip.refused(from: UInt64(from), at: $1, effects: &$2) }
+            return act(to) { $0.gossip.recordForgery(from: UInt64(from), at: $1, effects: &$2) }
         }
         let known = nodes[place].held[updates.subject]
         guard known == 0 || items[Int(known - 1)].order < updates.order else {
-            return act(to) { $0.gossip.repeated(Self.id(of: item), from: UInt64(from), effects: &$2) }
+            return act(to) { $0.gossip.handleDuplicate(Self.id(of: item), from: UInt64(from), effects: &$2) }
         }
         learn(item, from: from, at: to)
     }
@@ -63,7 +63,8 @@ extension OverlayWorld {
         for other in nodes[place].plain where other != sender { send(item, from: index, to: other) }
         guard nodes[place].release != .former else { return }
         act(index) {
-            $0.gossip.learned(Self.id(of: item), from: sender.map { UInt64($0) }, at: $1, effects: &$2)
+            $0.gossip.recordNewUpdate(
+                Self.id(of: item), from: sender.map { UInt64($0) }, at: $1, effects: &$2)
         }
     }
 
@@ -142,10 +143,12 @@ extension OverlayWorld {
             let (missing, surplus) = inventory(of: index).difference(from: ids, parts: parts)
             if !surplus.isEmpty { say(.have(surplus), from: index, to: from) }
             if !missing.isEmpty {
-                act(index) { $0.gossip.heard(.have(missing), from: UInt64(from), at: $1, effects: &$2) }
+                act(index) {
+                    $0.gossip.handleMessage(.have(missing), from: UInt64(from), at: $1, effects: &$2)
+                }
             }
         default: break
         }
-        act(index) { $0.gossip.heard(message, from: UInt64(from), at: $1, effects: &$2) }
+        act(index) { $0.gossip.handleMessage(message, from: UInt64(from), at: $1, effects: &$2) }
     }
 }

@@ -73,7 +73,7 @@ package struct OverlayWorld {
     /// A node starts, and knows some others from its disk.
     private mutating func begin(_ index: Int) {
         let known = min(nodes.count - 1, Limits.overlayCandidatesMaximum)
-        for _ in 0..<known { nodes[index].views.heard(of: random.next() % UInt64(nodes.count)) }
+        for _ in 0..<known { nodes[index].views.addCandidate(of: random.next() % UInt64(nodes.count)) }
         setTimer(UInt32(index), at: now + UInt32(random.next() % 2_000))
     }
 
@@ -161,7 +161,7 @@ package struct OverlayWorld {
         case .replace(let link, _):
             replacements += 1
             if nodes[Int(link)].isHonest { honestReplacements += 1 }
-            nodes[Int(index)].views.refuse(link, at: time)
+            nodes[Int(index)].views.exclude(link, at: time)
             close(index, UInt32(link))
         }
     }
@@ -170,7 +170,7 @@ package struct OverlayWorld {
 
     mutating func review(_ index: UInt32) {
         let place = Int(index)
-        let (dial, part) = nodes[place].views.review(at: time)
+        let (dial, part) = nodes[place].views.rebalanceLinks(at: time)
         for peer in dial where peer != index {
             let delay = delay(index, UInt32(peer))
             add(.call(from: index, to: UInt32(peer)), after: delay * 3)
@@ -185,7 +185,7 @@ package struct OverlayWorld {
         guard to.isAlive, to.side == from.side else {
             return add(.answer(from: callee, to: caller, isWilling: false), after: 3_000)
         }
-        let isWilling = to.domain == from.domain && !to.views.isRefused(UInt64(caller), at: time)
+        let isWilling = to.domain == from.domain && !to.views.isExcluded(UInt64(caller), at: time)
         if isWilling { meet(callee, caller) }
         add(.answer(from: callee, to: caller, isWilling: isWilling), after: delay(callee, caller))
     }
@@ -195,7 +195,7 @@ package struct OverlayWorld {
             return add(.silence(of: caller, at: callee), after: OverlayWorld.silence)
         }
         guard isWilling else {
-            nodes[Int(caller)].views.left(UInt64(callee), isLost: nodes[Int(callee)].domain == 0)
+            nodes[Int(caller)].views.linkClosed(UInt64(callee), isLost: nodes[Int(callee)].domain == 0)
             return setTimer(caller, at: now + 100)
         }
         meet(caller, callee)
@@ -203,14 +203,14 @@ package struct OverlayWorld {
 
     private mutating func meet(_ index: UInt32, _ other: UInt32) {
         let place = Int(index)
-        nodes[place].views.heard(of: UInt64(other))
+        nodes[place].views.addCandidate(of: UInt64(other))
         guard !nodes[place].views.linked.contains(UInt64(other)) else { return }
-        nodes[place].views.came(UInt64(other))
+        nodes[place].views.linkEstablished(UInt64(other))
         if nodes[place].release == .former || nodes[Int(other)].release == .former {
             nodes[place].plain.append(other)
             for item in nodes[place].held where item > 0 { send(Int(item - 1), from: index, to: other) }
         } else {
-            act(index) { _ = $0.gossip.came(UInt64(other), at: $1, effects: &$2) }
+            act(index) { _ = $0.gossip.addNeighbour(UInt64(other), at: $1, effects: &$2) }
         }
         if nodes[place].views.linked.count > Limits.overlayLinksMaximum { setTimer(index, at: now + 1_000) }
     }
@@ -223,8 +223,8 @@ package struct OverlayWorld {
     private mutating func part(_ index: UInt32, from other: UInt32, isLost: Bool) {
         let place = Int(index)
         guard nodes[place].isAlive, nodes[place].views.linked.contains(UInt64(other)) else { return }
-        nodes[place].views.left(UInt64(other), isLost: isLost)
-        nodes[place].gossip.left(UInt64(other))
+        nodes[place].views.linkClosed(UInt64(other), isLost: isLost)
+        nodes[place].gossip.removeNeighbour(UInt64(other))
         nodes[place].plain.removeAll { $0 == other }
         setTimer(index, at: now + 1 + UInt32(random.next() % 100))
     }

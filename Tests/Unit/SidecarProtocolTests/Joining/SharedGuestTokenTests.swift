@@ -131,14 +131,15 @@ struct SharedGuestTokenTests {
         var neighbourhood = Neighbourhood(guest: "pod")
         var time = MonotonicTime(nanoseconds: 1)
         var dials: [MonotonicTime] = []
-        _ = neighbourhood.follow(NodeConfiguration(seeds: ["10.0.0.1:7400", "10.0.0.2:7400"]), at: time)
+        _ = neighbourhood.applyConfiguration(
+            NodeConfiguration(seeds: ["10.0.0.1:7400", "10.0.0.2:7400"]), at: time)
         while let next = neighbourhood.nextDeadline, next.nanoseconds < 360_000_000_000 {
             time = max(time, next)
             for case .dial(let address) in neighbourhood.passTime(to: time) {
                 dials.append(time)
                 let link = TopicTable.Neighbour(number: UInt64(dials.count))
-                _ = neighbourhood.met(link, address, at: address, from: nil, at: time)
-                _ = neighbourhood.parted(link, from: address, because: "closed", at: time)
+                _ = neighbourhood.connectionEstablished(link, address, at: address, from: nil, at: time)
+                _ = neighbourhood.connectionEnded(link, from: address, because: "closed", at: time)
             }
         }
         #expect((12...25).contains(dials.count), "\(dials.count)")

@@ -50,14 +50,14 @@ struct AbsenceTests {
 
     @Test("a host that hears that it is missed announces itself again, and not all the time")
     mutating func answers() throws {
-        let own = try fixture.trust.host("own", 3, HostTopics())
+        let own = try fixture.trust.host("own", 3, HostTopicFilter())
         fixture.handle(.announceHost(own.bytes, own.chain))
-        let answer = TopicTable.Effect.listen(HostTopics())
-        #expect(hear(try fixture.trust.host("a", 4, HostTopics(), misses: [own])).contains(answer))
-        let again = hear(try fixture.trust.host("a", 4, sequence: 2, HostTopics(), misses: [own]))
+        let answer = TopicTable.Effect.listen(HostTopicFilter())
+        #expect(hear(try fixture.trust.host("a", 4, HostTopicFilter(), misses: [own])).contains(answer))
+        let again = hear(try fixture.trust.host("a", 4, sequence: 2, HostTopicFilter(), misses: [own]))
         #expect(!again.contains(answer))
         _ = fixture.advance(Limits.hostAnswerTimeout)
-        let later = hear(try fixture.trust.host("a", 4, sequence: 3, HostTopics(), misses: [own]))
+        let later = hear(try fixture.trust.host("a", 4, sequence: 3, HostTopicFilter(), misses: [own]))
         #expect(later.contains(answer))
     }
 }

@@ -19,12 +19,12 @@ struct GossipUpdateTests {
     private func table(hosts count: Int) throws -> TopicTable {
         var table = TopicTable(ownUserID: 1000)
         _ = feed(&table, .trust(fixture.bundle, fixture.discoveryKey))
-        let own = try fixture.host("own", 100, HostTopics())
+        let own = try fixture.host("own", 100, HostTopicFilter())
         _ = feed(&table, .announceHost(own.bytes, own.chain))
         let first = Neighbour(number: 1)
         _ = feed(&table, .neighbourCame(first, host: "h0"))
         for number in 0..<count {
-            let host = try fixture.host("h\(number)", UInt8(number + 1), HostTopics())
+            let host = try fixture.host("h\(number)", UInt8(number + 1), HostTopicFilter())
             for message in host.messages { _ = feed(&table, .neighbourSaid(first, message)) }
         }
         return table
@@ -88,7 +88,7 @@ struct GossipUpdateTests {
             _ = feed(&table, .neighbourCame(neighbour, host: "h\(neighbour.number)"))
             _ = feed(&table, .neighbourSaid(neighbour, sums))
         }
-        let host = try fixture.host("h1", 2, sequence: 2, HostTopics())
+        let host = try fixture.host("h1", 2, sequence: 2, HostTopicFilter())
         let told = feed(&table, .neighbourSaid(Neighbour(number: 1), .announcement(host.bytes)))
         let pushed = neighbours.filter { announcements(told, to: $0) == 1 }
         #expect(pushed.count == Limits.gossipPushesMaximum)

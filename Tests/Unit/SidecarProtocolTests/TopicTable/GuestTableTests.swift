@@ -162,7 +162,7 @@ struct GuestTableTests {
             contents.signingKey = SigningPublicKey(SHA256.hash(Array("\(number)".utf8)))!
             let link = TopicTable.Neighbour(number: UInt64(100 + number))
             node.handle(.guestCame(link, issuer: try contents.signed(by: key)))
-            node.handle(.neighbourSaid(link, .guest(.listens(topics: HostTopics().bytes, version: "1"))))
+            node.handle(.neighbourSaid(link, .guest(.listens(topics: HostTopicFilter().bytes, version: "1"))))
         }
         let client = node.connect(1)
         var all: [KnownGuest] = []

@@ -18,7 +18,8 @@ struct HostWord {
 extension TrustFixture {
     /// - Parameter topics: that it listens to; nil: it says nothing of those.
     func host(
-        _ name: String, _ seed: UInt8, sequence: UInt64 = 1, _ topics: HostTopics?, misses: [HostWord] = []
+        _ name: String, _ seed: UInt8, sequence: UInt64 = 1, _ topics: HostTopicFilter?,
+        misses: [HostWord] = []
     ) throws -> HostWord {
         let domain = bundle.trustDomain
         var issuing = try TrustFixture.issuerContents(domain, issuerKeys, names: [])
@@ -35,7 +36,7 @@ extension TrustFixture {
         var announcement = Announcement(
             topic: TopicID(name: TopicName.hosts, key: discoveryKey), certificate: leaf, incarnation: 1,
             sequence: sequence, timeToLive: .seconds(180), endpoints: [.nowhere], versions: 1...1)
-        announcement.extensions[HostTopics.key] = topics?.bytes
+        announcement.extensions[HostTopicFilter.key] = topics?.bytes
         let missed = misses.flatMap { SHA256.hash($0.bytes).prefix(8) }
         announcement.extensions[KnownHost.missedKey] = missed.isEmpty ? nil : missed
         return HostWord(

@@ -52,10 +52,10 @@ struct InternetSearchStatusTests {
         var hood = Neighbourhood()
         #expect(hood.isMissingHosts)
         let own = Endpoint(IPAddress(v4: 0xCB00_7101), 7400)
-        #expect(hood.stand(at: [own.address], called: [own], at: now) == [])
-        #expect(hood.find(["203.0.113.1:7400", "203.0.113.2:7400"], at: now) == [])
+        #expect(hood.updateOwnAddresses(at: [own.address], called: [own], at: now) == [])
+        #expect(hood.setDiscoveredAddresses(["203.0.113.1:7400", "203.0.113.2:7400"], at: now) == [])
         #expect(hood.passTime(to: now) == [.dial("203.0.113.2:7400")])
-        #expect(hood.find([], at: now) == [.drop("203.0.113.2:7400")])
-        #expect(!hood.isWanted("203.0.113.2:7400"))
+        #expect(hood.setDiscoveredAddresses([], at: now) == [.drop("203.0.113.2:7400")])
+        #expect(!hood.isDialTarget("203.0.113.2:7400"))
     }
 }

@@ -24,7 +24,7 @@ struct ListeningTests {
     private func host(
         _ name: String, _ seed: UInt8, sequence: UInt64 = 1, _ topics: [String]?
     ) throws -> HostWord {
-        try fixture.host(name, seed, sequence: sequence, topics.map { HostTopics($0.map(topic)) })
+        try fixture.host(name, seed, sequence: sequence, topics.map { HostTopicFilter($0.map(topic)) })
     }
 
     private func says(
@@ -130,7 +130,7 @@ struct ListeningTests {
     )
     func own() throws {
         var table = table()
-        func wants(_ effects: [TopicTable.Effect]) -> HostTopics? {
+        func wants(_ effects: [TopicTable.Effect]) -> HostTopicFilter? {
             effects.compactMap { if case .listen(let topics) = $0 { topics } else { nil } }.last
         }
         func announce(_ sequence: UInt64, _ topics: [String]?) throws -> [TopicTable.Effect] {
@@ -138,15 +138,16 @@ struct ListeningTests {
             return feed(&table, .announceHost(own.bytes, own.chain))
         }
         _ = feed(&table, .message(client, .subscribe(topic("web"))))
-        #expect(wants(try announce(1, [])) == HostTopics([topic("web")]))
+        #expect(wants(try announce(1, [])) == HostTopicFilter([topic("web")]))
         #expect(wants(try announce(2, ["web"])) == nil)
         let more = feed(&table, .message(client, .subscribe(topic("db"))))
-        #expect(wants(more) == HostTopics([topic("web"), topic("db")]))
+        #expect(wants(more) == HostTopicFilter([topic("web"), topic("db")]))
         _ = try announce(3, ["web", "db"])
         #expect(wants(feed(&table, .message(client, .unsubscribe(topic("web"))))) == nil)
         let next = try #require(table.nextDeadline)
         #expect(next <= now.monotonic + Limits.hostTopicsKept)
-        #expect(wants(feed(&table, .deadline, after: Limits.hostTopicsKept)) == HostTopics([topic("db")]))
+        #expect(
+            wants(feed(&table, .deadline, after: Limits.hostTopicsKept)) == HostTopicFilter([topic("db")]))
 
         _ = try announce(4, ["db"])
         _ = feed(&table, .neighbourCame(one, host: "old"))
@@ -164,13 +165,13 @@ struct ListeningTests {
         }
         let known = topics(100)
         let others = topics(10_000)
-        let filter = try #require(HostTopics(HostTopics(known).bytes))
+        let filter = try #require(HostTopicFilter(HostTopicFilter(known).bytes))
         #expect(known.allSatisfy(filter.contains))
         #expect(others.count(where: filter.contains) < 300)
-        #expect(!HostTopics().contains(known[0]) && HostTopics.everything.contains(known[0]))
-        #expect(HostTopics.everything.isSuperset(of: filter) && !filter.isSuperset(of: .everything))
-        #expect(HostTopics([UInt8](repeating: 0, count: 127)) == nil)
-        #expect(HostTopics([UInt8](repeating: 0, count: 129)) == nil)
+        #expect(!HostTopicFilter().contains(known[0]) && HostTopicFilter.everything.contains(known[0]))
+        #expect(HostTopicFilter.everything.isSuperset(of: filter) && !filter.isSuperset(of: .everything))
+        #expect(HostTopicFilter([UInt8](repeating: 0, count: 127)) == nil)
+        #expect(HostTopicFilter([UInt8](repeating: 0, count: 129)) == nil)
     }
 }
 

@@ -27,7 +27,8 @@ struct NeighbourhoodTests {
 
     private func hood(seeds: [String] = [], _ discover: String...) -> Neighbourhood {
         var hood = Neighbourhood()
-        #expect(hood.follow(NodeConfiguration(seeds: seeds, discover: discover), at: time(0)) == [])
+        #expect(
+            hood.applyConfiguration(NodeConfiguration(seeds: seeds, discover: discover), at: time(0)) == [])
         return hood
     }
 
@@ -36,7 +37,7 @@ struct NeighbourhoodTests {
         _ hood: inout Neighbourhood, _ link: TopicTable.Neighbour? = nil, _ address: String = "a:1",
         at now: MonotonicTime, because reason: String = "refused", chance: UInt64 = 0
     ) -> [Neighbourhood.Effect] {
-        hood.parted(link, from: address, because: reason, at: now, chance: chance)
+        hood.connectionEnded(link, from: address, because: reason, at: now, chance: chance)
     }
 
     @Test("a seed is dialled at once, and again after pauses that double up to a limit")
@@ -55,7 +56,7 @@ struct NeighbourhoodTests {
             now = next
         }
         #expect(pauses == [100, 200, 400, 800, 1_600, 3_200, 6_400, 10_000, 10_000])
-        #expect(hood.met(one, "a", at: "a:1", from: nil, at: now) == [])
+        #expect(hood.connectionEstablished(one, "a", at: "a:1", from: nil, at: now) == [])
         now = now + .seconds(60)
         _ = part(&hood, one, at: now, chance: 255)
         let pause = (hood.nextDeadline ?? now) - now
@@ -69,7 +70,7 @@ struct NeighbourhoodTests {
         _ = hood.passTime(to: now)
         var pauses: [UInt64] = []
         for lasts: UInt64 in [999, 0, 0, 1_000, 0] {
-            _ = hood.met(one, "a", at: "a:1", from: nil, at: now)
+            _ = hood.connectionEstablished(one, "a", at: "a:1", from: nil, at: now)
             now = now + .milliseconds(lasts)
             _ = part(&hood, one, at: now, because: "removed")
             let next = hood.nextDeadline ?? now
@@ -86,10 +87,10 @@ struct NeighbourhoodTests {
         #expect(hood.passTime(to: time(0)) == [.dial("a:1"), .dial("b:1")])
         _ = part(&hood, nil, "b:1", at: time(0))
         // The first seed is connected, the other waits for its turn.
-        #expect(hood.follow(NodeConfiguration(), at: time(1)) == [.drop("a:1")])
-        #expect(!hood.isWanted("a:1") && hood.nextDeadline == nil)
+        #expect(hood.applyConfiguration(NodeConfiguration(), at: time(1)) == [.drop("a:1")])
+        #expect(!hood.isDialTarget("a:1") && hood.nextDeadline == nil)
         // The seed's connection is still being closed.
-        #expect(hood.follow(NodeConfiguration(seeds: ["a:1"]), at: time(2)) == [])
+        #expect(hood.applyConfiguration(NodeConfiguration(seeds: ["a:1"]), at: time(2)) == [])
         #expect(hood.nextDeadline == nil)
         _ = part(&hood, at: time(5))
         #expect(hood.passTime(to: time(105)) == [.dial("a:1")])
@@ -102,19 +103,22 @@ struct NeighbourhoodTests {
         var own = host("0", at: [endpoint(9)])
         own.isOwn = true
         let loopback = Endpoint(IPAddress(v4: 0x7F00_0001), 7400)
-        _ = hood.stand(at: [endpoint(9).address], called: [endpoint(9)], at: time(0))
-        _ = hood.know([host("a", at: [endpoint(1), endpoint(2), endpoint(9), loopback]), own], at: time(0))
+        _ = hood.updateOwnAddresses(at: [endpoint(9).address], called: [endpoint(9)], at: time(0))
+        _ = hood.updateKnownHosts(
+            [host("a", at: [endpoint(1), endpoint(2), endpoint(9), loopback]), own], at: time(0))
         #expect(hood.passTime(to: time(0)) == [.dial("\(endpoint(1))")])
         #expect(hood.passTime(to: time(300)) == [.dial("\(endpoint(2))")])
         #expect(
-            hood.met(one, "a", at: "\(endpoint(2))", from: nil, at: time(301)) == [.drop("\(endpoint(1))")])
+            hood.connectionEstablished(one, "a", at: "\(endpoint(2))", from: nil, at: time(301)) == [
+                .drop("\(endpoint(1))")
+            ])
         #expect(hood.nextDeadline == nil)
         _ = part(&hood, nil, "\(endpoint(1))", at: time(302))
         // The other host has connected to this host, too, and then the first connection ends.
-        #expect(hood.met(two, "a", at: nil, from: nil, at: time(303)) == [])
+        #expect(hood.connectionEstablished(two, "a", at: nil, from: nil, at: time(303)) == [])
         _ = part(&hood, one, "\(endpoint(2))", at: time(400))
         #expect(hood.nextDeadline == nil, "it is connected")
-        _ = hood.parted(two, from: nil, because: "gone", at: time(500))
+        _ = hood.connectionEnded(two, from: nil, because: "gone", at: time(500))
         #expect(hood.passTime(to: time(500)) == [.dial("\(endpoint(1))")])
     }
 
@@ -125,19 +129,19 @@ struct NeighbourhoodTests {
         var hood = hood("hosts", "lan")
         let here = endpoint(9).address
         let there = endpoint(8).address
-        _ = hood.stand(at: [here], called: [endpoint(9)], at: time(0))
-        _ = hood.know([host("a", at: [])], at: time(0))
+        _ = hood.updateOwnAddresses(at: [here], called: [endpoint(9)], at: time(0))
+        _ = hood.updateKnownHosts([host("a", at: [])], at: time(0))
         #expect(hood.passTime(to: time(2_000)) == [.announceOnLAN])
         #expect(hood.passTime(to: time(5_999)) == [] && hood.passTime(to: time(6_000)) == [.announceOnLAN])
-        #expect(hood.met(one, "a", at: nil, from: here, at: time(7_000)) == [])
+        #expect(hood.connectionEstablished(one, "a", at: nil, from: here, at: time(7_000)) == [])
         #expect(hood.nextDeadline == nil)
         let loopback = IPAddress(v4: 0x7F00_0001)
-        _ = hood.met(two, "b", at: nil, from: loopback, at: time(7_000))
+        _ = hood.connectionEstablished(two, "b", at: nil, from: loopback, at: time(7_000))
         #expect(
-            hood.stand(at: [there], called: [endpoint(8)], at: time(8_000)) == [
+            hood.updateOwnAddresses(at: [there], called: [endpoint(8)], at: time(8_000)) == [
                 .part(one, because: "this host no longer has the address \(here)")
             ])
-        _ = hood.parted(one, from: nil, because: "closed", at: time(8_000))
+        _ = hood.connectionEnded(one, from: nil, because: "closed", at: time(8_000))
         #expect(hood.passTime(to: time(10_000)) == [.announceOnLAN])
     }
 }

@@ -138,7 +138,7 @@ struct TopicTableMemoryTests {
         }
         let status = fixture.table.status
         #expect(status.tombstones == 0 && status.certificates == 0 && status.registrations == 0)
-        #expect(fixture.table.savedMemories(at: fixture.now).isEmpty)
+        #expect(fixture.table.encodedInstanceRecords(at: fixture.now).isEmpty)
     }
 
     @Test("services that have ended give way to those that start, and each end costs the disk the same")

@@ -157,7 +157,7 @@ import Testing
         here.handle(.savedPolicy(first.encoded))
         let client = here.connect(1)
         let effects = Self.apply(second, to: &here, from: client)
-        #expect(here.table.rivalPolicy == second)
+        #expect(here.table.concurrentPolicy == second)
         #expect(
             Self.sent(effects, to: client) == [.policy(.head(first.head)), .policy(.head(second.head))])
         #expect(effects.contains { if case .log(.error, _) = $0 { true } else { false } })

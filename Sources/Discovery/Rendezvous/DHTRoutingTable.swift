@@ -2,7 +2,7 @@
 
 import Primitives
 
-struct KnownNodes: Sendable {
+struct DHTRoutingTable: Sendable {
     private struct Entry {
         let contact: DHTContact
         /// The number of leading bits that the entry shares with this node's key.
@@ -25,7 +25,7 @@ struct KnownNodes: Sendable {
     }
 
     /// Records that a node has answered, and adds it if there is room. Known nodes stay in the table as long as they keep answering.
-    mutating func heard(_ contact: DHTContact, at now: MonotonicTime) {
+    mutating func recordResponse(_ contact: DHTContact, at now: MonotonicTime) {
         guard contact.key != own else { return }
         if let index = entries.firstIndex(where: { $0.contact == contact }) {
             entries[index].heard = now
@@ -35,11 +35,11 @@ struct KnownNodes: Sendable {
         guard hasRoom(for: contact, at: now) else { return }
         let bucket = own.commonBits(with: contact.key)
         // Each address gets one entry; otherwise a host that answers under many keys could fill the table.
-        let isLocal = contact.endpoint.reach == .ownHost
+        let isLocal = contact.endpoint.scope == .ownHost
         entries.removeAll {
             $0.contact.key == contact.key || !isLocal && $0.contact.endpoint.hasAddress(of: contact.endpoint)
         }
-        if bucketIsFull(bucket), let old = replaceable(in: bucket, at: now) { entries.remove(at: old) }
+        if bucketIsFull(bucket), let old = replaceableIndex(in: bucket, at: now) { entries.remove(at: old) }
         entries.append(Entry(contact: contact, bucket: bucket, heard: now))
     }
 
@@ -50,15 +50,15 @@ struct KnownNodes: Sendable {
             let isRival =
                 entry.contact.key == contact.key
                 || entry.contact.endpoint.hasAddress(of: contact.endpoint)
-                    && contact.endpoint.reach != .ownHost
+                    && contact.endpoint.scope != .ownHost
             if isRival { return isReplaceable(entry, at: now) }
         }
         let bucket = own.commonBits(with: contact.key)
-        if bucketIsFull(bucket) { return replaceable(in: bucket, at: now) != nil }
+        if bucketIsFull(bucket) { return replaceableIndex(in: bucket, at: now) != nil }
         return entries.count < RendezvousLimits.knownNodesMaximum
     }
 
-    mutating func missed(_ endpoint: DHTEndpoint) {
+    mutating func recordTimeout(_ endpoint: DHTEndpoint) {
         guard let index = entries.firstIndex(where: { $0.contact.endpoint == endpoint }) else { return }
         if entries[index].isSilent { entries.remove(at: index) } else { entries[index].isSilent = true }
     }
@@ -73,7 +73,7 @@ struct KnownNodes: Sendable {
         entries.count { $0.bucket == bucket } >= RendezvousLimits.nearest
     }
 
-    private func replaceable(in bucket: Int, at now: MonotonicTime) -> Int? {
+    private func replaceableIndex(in bucket: Int, at now: MonotonicTime) -> Int? {
         entries.firstIndex { $0.bucket == bucket && isReplaceable($0, at: now) }
     }
 

@@ -8,8 +8,8 @@
 //
 //   A malicious node can still return nodes that don't exist. Each costs one of the search's limited number of queries.
 
-struct Search: Sendable {
-    enum Standing: Hashable, Sendable {
+struct DHTSearch: Sendable {
+    enum QueryState: Hashable, Sendable {
         case unasked
         case asked
         case answered(token: [UInt8]?)
@@ -20,7 +20,7 @@ struct Search: Sendable {
         let contact: DHTContact
         let distance: DHTKey
         let isBound: Bool
-        var standing: Standing
+        var standing: QueryState
     }
 
     let target: DHTKey
@@ -44,19 +44,19 @@ struct Search: Sendable {
 
     /// Adds a candidate node.
     mutating func add(_ contact: DHTContact) {
-        let isLocal = contact.endpoint.reach == .ownHost
+        let isLocal = contact.endpoint.scope == .ownHost
         let isKnown = candidates.contains {
             $0.contact.key == contact.key || $0.contact.endpoint == contact.endpoint
                 || !isLocal && $0.contact.endpoint.hasAddress(of: contact.endpoint)
         }
         if isKnown { return }
         insert(contact, .unasked)
-        if candidates.count > RendezvousLimits.candidatesMaximum { dropOne() }
+        if candidates.count > RendezvousLimits.candidatesMaximum { dropFarthestCandidate() }
     }
 
     /// Drops the farthest candidate that is unqueried or unresponsive. Prefers nodes whose keys aren't derived from their
     /// addresses, because an attacker can invent those.
-    private mutating func dropOne() {
+    private mutating func dropFarthestCandidate() {
         func isIdle(_ candidate: Candidate) -> Bool {
             candidate.standing == .unasked || candidate.standing == .silent
         }
@@ -65,7 +65,7 @@ struct Search: Sendable {
         if let index { candidates.remove(at: index) }
     }
 
-    private mutating func insert(_ contact: DHTContact, _ standing: Standing) {
+    private mutating func insert(_ contact: DHTContact, _ standing: QueryState) {
         let distance = contact.key.distance(to: target)
         let index = candidates.firstIndex { distance < $0.distance } ?? candidates.endIndex
         candidates.insert(
@@ -120,7 +120,7 @@ struct Search: Sendable {
         return isOpen ? .wait : .done
     }
 
-    mutating func answered(_ contact: DHTContact, token: [UInt8]?) {
+    mutating func recordResponse(_ contact: DHTContact, token: [UInt8]?) {
         answered += 1
         openEntries.remove(contact.endpoint)
         if let index = candidates.firstIndex(where: { $0.contact.endpoint == contact.endpoint }) {
@@ -135,7 +135,7 @@ struct Search: Sendable {
         insert(contact, .answered(token: token))
     }
 
-    mutating func missed(_ endpoint: DHTEndpoint) {
+    mutating func recordFailure(_ endpoint: DHTEndpoint) {
         if let index = candidates.firstIndex(where: { $0.contact.endpoint == endpoint }) {
             candidates[index].standing = .silent
         }
@@ -143,7 +143,7 @@ struct Search: Sendable {
     }
 
     /// The nearest nodes that have responded with an announce token, and so can store an announcement.
-    var holders: [(endpoint: DHTEndpoint, token: [UInt8])] {
+    var announcementTargets: [(endpoint: DHTEndpoint, token: [UInt8])] {
         frontier.compactMap { index in
             guard case .answered(let token?) = candidates[index].standing else { return nil }
             return (candidates[index].contact.endpoint, token)

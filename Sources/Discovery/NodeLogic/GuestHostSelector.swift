@@ -8,7 +8,7 @@ import Primitives
 /// once to move to its first choice. It keeps the old connection meanwhile, because the new host may be full.
 ///
 /// A host that refuses a guest still completes the handshake. Several short connections in a row therefore pause all dialling.
-struct GuestDialling: Sendable {
+struct GuestHostSelector: Sendable {
     let name: String
     /// The time since which the guest has been connected, or nil if it isn't.
     private var connectedSince: MonotonicTime?
@@ -35,7 +35,7 @@ struct GuestDialling: Sendable {
     /// Cancels the pause in dialling. Called when the guest has a new certificate, which hosts may accept.
     mutating func endPause() { (shortConnectionCount, pausedUntil) = (0, MonotonicTime(nanoseconds: 0)) }
 
-    private mutating func disconnected(at now: MonotonicTime) {
+    private mutating func recordDisconnection(at now: MonotonicTime) {
         guard let since = connectedSince.take() else { return }
         shortConnectionCount = now - since < Self.shortConnection ? shortConnectionCount + 1 : 0
         guard shortConnectionCount > 2 else { return }
@@ -57,7 +57,7 @@ struct GuestDialling: Sendable {
         guard let host = linked.keys.min(by: { rank(of: $0) < rank(of: $1) }),
             let address = linked[host]?.min()
         else {
-            disconnected(at: now)
+            recordDisconnection(at: now)
             guard now >= pausedUntil else { return [] }
             let others: [String] = ranked.dropFirst().prefix(Limits.hostsAllConnected).flatMap(\.addresses)
             return (ranked.first?.addresses ?? []) + seeds + others

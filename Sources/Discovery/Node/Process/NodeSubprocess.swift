@@ -5,7 +5,7 @@ import Glibc
 import SystemIO
 import Transport
 
-enum NodePart {
+enum NodeSubprocess {
     /// The descriptor number at which a child receives its first inherited descriptor. Any others follow consecutively.
     static let firstDescriptor: Int32 = 3
 
@@ -38,7 +38,7 @@ enum NodePart {
     /// everything that the node has open.
     ///
     /// - Parameter count: the maximum number of descriptors passed to the child.
-    static func keepOnly(_ count: Int32) throws(SystemError) {
+    static func closeDescriptorsBeyond(_ count: Int32) throws(SystemError) {
         guard mesh_close_range(UInt32(firstDescriptor + count), .max) == 0 else {
             throw SystemError("close inherited file descriptors")
         }

@@ -8,7 +8,7 @@ import Primitives
 import Transport
 
 /// Sends the issuer a notice that the policy file has changed. Must be used on the node's event loop.
-final class PolicyNotice {
+final class IssuerPolicyNotifier {
     /// The frame that serves as both the notice and its acknowledgement. It carries no data.
     static let frame = CBOR.array([.unsigned(2)]).encoded()
 
@@ -40,7 +40,7 @@ final class PolicyNotice {
         switch event {
         case .connected:
             isDue = false
-            socket?.send(PolicyNotice.frame)
+            socket?.send(IssuerPolicyNotifier.frame)
         case .disconnected: isDue = true
         case .frame:
             socket?.close()

@@ -6,7 +6,7 @@ import Primitives
 import Rendezvous
 import SystemIO
 
-struct TableNodesFile {
+struct DHTNodesFile {
     private static let schema: UInt64 = 1
     private static let byteCountMaximum = 64 << 10
 
@@ -28,7 +28,7 @@ struct TableNodesFile {
     }
 
     /// Saves the DHT nodes without syncing, because losing the file only delays the next search briefly.
-    func keep(_ endpoints: [DHTEndpoint], of bootstrap: [String]) {
+    func save(_ endpoints: [DHTEndpoint], of bootstrap: [String]) {
         let bytes = CBOR.array([
             .unsigned(Self.schema), .texts(bootstrap), endpoints.item,
         ]).encoded()
