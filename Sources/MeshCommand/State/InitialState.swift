@@ -31,7 +31,7 @@ struct InitialState {
         func take(_ group: UInt64) throws {
             let taken: StateContents
             do {
-                taken = try contents.begun(
+                taken = try contents.converted(
                     as: kind, name: name, files: files, group: group, at: now, seed: seed, hasUsers: hasUsers)
             } catch {
                 throw CommandError("cannot read the state: \(error)", fix: "update mesh")
@@ -39,7 +39,7 @@ struct InitialState {
             try log.take(taken)
         }
         guard kind == .strong else { return try take(0) }
-        _ = try GroupFile.begin(in: parent, take)
+        _ = try RaftGroupFile.createGroup(in: parent, take)
     }
 }
 

@@ -53,7 +53,7 @@ struct StateExportCommand: Command {
             writer.append(record: record.payload, type: record.type, sequence: record.sequence)
         }
         writer.end()
-        let bytes = writer.take()
+        let bytes = writer.takeBytes()
         try StateExportFile.write(bytes, to: file)
         let json = JSON.object([
             "file": .text(file), "bytes": .number(String(bytes.count)),

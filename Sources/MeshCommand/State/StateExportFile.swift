@@ -52,7 +52,7 @@ enum StateExportFile {
         return contents
     }
 
-    private static func damaged(_ path: String, _ error: StateExportReader.Malformed) -> CommandError {
+    private static func damaged(_ path: String, _ error: StateExportReader.MalformedExport) -> CommandError {
         CommandError("\(path): \(error)", fix: "use another export", exitCode: 2)
     }
 }

@@ -7,7 +7,7 @@ import StateFiles
 struct StateLogRun {
     let directory: StateDirectory
     @Boxed private var log: StateLog
-    private(set) var opening: StateLogOpening?
+    private(set) var opening: StateLogOpenResult?
     private(set) var isClosed = false
     private var snapshotEnd: String?
 
@@ -42,9 +42,9 @@ struct StateLogRun {
 
     mutating func append(_ payload: [UInt8], type: UInt8) throws(CommandError) {
         do {
-            if log.refusal(of: payload.count) != nil { try flush() }
+            if log.rejectionReason(of: payload.count) != nil { try flush() }
             _ = try log.append(payload, type: type)
-        } catch let error as StateLogRefusal {
+        } catch let error as StateLogError {
             throw CommandError(
                 "cannot write to the state files in \(directory.path): \(error)", fix: "fix this error first")
         } catch let error as CommandError {

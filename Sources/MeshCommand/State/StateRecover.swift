@@ -71,7 +71,7 @@ struct StateRecover: Command {
             let found = try? StateVerifier.contents { operation throws(DiskFailure) in
                 try directory.perform(operation)
             }
-            guard let found, found.group == files, let end = found.end else { continue }
+            guard let found, found.group == files, let end = found.lastRaftPosition else { continue }
             if best.map({ $0.2 < end }) ?? true { best = (slot, found, end) }
         }
         guard let best else {

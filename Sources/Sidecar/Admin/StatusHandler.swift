@@ -43,7 +43,7 @@ struct StatusHandler {
             if let stateTrouble = driver.replica.stateTrouble {
                 json.member("state_trouble") {
                     $0.member("kind", stateTrouble.kind.rawValue)
-                    $0.member("stops", stateTrouble.stops)
+                    $0.member("stops", stateTrouble.makesStateUnavailable)
                     $0.member("text", stateTrouble.text)
                     $0.member("fix", stateTrouble.fix)
                 }

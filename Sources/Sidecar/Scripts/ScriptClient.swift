@@ -77,7 +77,7 @@ final class ScriptClient: ScriptEngine {
         }
     }
 
-    func load(_ library: ByteString, code: ByteString) -> LibraryLoading {
+    func load(_ library: ByteString, code: ByteString) -> LibraryLoadResult {
         // Restart the process if it holds too many libraries, because deleted libraries stay loaded in it.
         if libraries.count >= 2 * Limits.stateLibrariesMaximum { stopProcess() }
         var body: [UInt8] = []

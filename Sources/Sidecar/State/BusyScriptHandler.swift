@@ -43,7 +43,7 @@ final class BusyScriptHandler {
         }
         guard duration >= Limits.scriptBusyDuration else { return }
         readSidecar()
-        var sockets: [Poll.Source] = loop.idleSockets(clients.isQuiet).map(Poll.Source.input)
+        var sockets: [Poll.Source] = loop.idleSockets(clients.isIdle).map(Poll.Source.input)
         Poll.wait(for: &sockets, milliseconds: 0)
         for socket in sockets where socket.isReady { replyBusy(socket.descriptor) }
     }
@@ -86,7 +86,7 @@ final class BusyScriptHandler {
         guard Poll.events(of: .output(socket)) == POLLOUT else { return }
         var input = [UInt8](repeating: 0, count: StateLoop.readBytes)
         let count: Int = recv(socket, &input, input.count, Int32(MSG_PEEK))
-        let (requests, bytes) = input.prefix(max(0, count)).withUnsafeBytes(WaitingClients.refusable)
+        let (requests, bytes) = input.prefix(max(0, count)).withUnsafeBytes(WaitingClients.rejectableRequests)
         guard requests > 0 else { return }
         let replies = [UInt8](repeatElement(BusyScriptHandler.reply, count: requests).joined())
         guard recv(socket, &input, bytes, 0) == bytes,

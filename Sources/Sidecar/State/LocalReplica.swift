@@ -16,9 +16,9 @@ final class LocalReplica {
     private let driver: Driver
     private var stateSlot: StateSlot?
     /// How this replica creates or joins the consensus group of a strongly consistent state; nil for an eventual state.
-    private var bootstrap: GroupFile.Beginning?
+    private var bootstrap: RaftGroupFile.StartupRole?
     private(set) var isLeader = false
-    private(set) var stateTrouble: GroupTrouble?
+    private(set) var stateTrouble: RaftGroupProblem?
     private(set) var state: StateService?
     /// Whether the state store is still loading its files and the launch is still waiting for that.
     private(set) var isLoading = false
@@ -55,7 +55,7 @@ final class LocalReplica {
             let mayFound =
                 access(driver.paths.rootKeyFile, F_OK) == 0
                 || access(driver.paths.nodeConfigurationFile, F_OK) != 0
-            bootstrap = try GroupFile.beginning(in: directory, of: slot.name, mayFound: mayFound)
+            bootstrap = try RaftGroupFile.startupRole(in: directory, of: slot.name, mayFound: mayFound)
         } catch {
             throw SystemError(
                 "cannot determine the state store's cluster membership: \(error.stage)", code: error.code)
@@ -135,7 +135,7 @@ final class LocalReplica {
             why.map { "cannot save the state: \($0)" } ?? "the state process crashed or was killed"
         guard driver.stage != .starting else { return driver.fail(text) }
         guard stateTrouble?.text != text else { return }
-        stateTrouble = GroupTrouble(
+        stateTrouble = RaftGroupProblem(
             kind: .ended, text: text,
             fix: "the state process restarts from its saved data; clients must reconnect")
         driver.logger.error("\(text); restarting from saved data")
@@ -165,7 +165,7 @@ final class LocalReplica {
     }
 
     private func confirmGroup() {
-        do { try GroupFile.confirm(in: driver.paths.stateDataDirectory(driver.workload)) } catch {
+        do { try RaftGroupFile.confirmFounded(in: driver.paths.stateDataDirectory(driver.workload)) } catch {
             driver.logger.warning("cannot save the state store's cluster membership: \(error)")
         }
     }

@@ -50,8 +50,8 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
             reporter.add(.log(ScriptClient.level($0), "script: \($1)"))
         }
         engine.meanwhile = scripts.pollDuringScript
-        self.replica.use(engine)
-        if let pulse { self.replica.leavePulses { pulse.setKeepalive($0) } }
+        self.replica.setScriptEngine(engine)
+        if let pulse { self.replica.registerKeepalive { pulse.setKeepalive($0) } }
         do {
             disk = try StateDisk(directory: around.directory) { [weak loop] outcome, duration in
                 loop?.post(isUrgent: false) { [weak self] in
@@ -93,7 +93,7 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
     /// Schedules a disk job. A commit runs on this thread if the disk is fast, because a round trip to the disk thread would take
     /// as long as the sync, and this thread would only wait.
     private func perform(_ job: DiskJob) {
-        if jobs == 0, ownJob == nil, job.isCommit, lastDuration < replica.syncTimeout {
+        if jobs == 0, ownJob == nil, job.isCommit, lastDuration < replica.inlineSyncThreshold {
             ownJob = job
             return
         }
@@ -121,18 +121,18 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
     // MARK: Clients
 
     func accepted(from address: String, to local: String) -> ClientID? {
-        replica.accepted(from: address, to: local, at: Now.current())
+        replica.acceptClient(from: address, to: local, at: Now.current())
     }
 
     func received(_ bytes: UnsafeRawBufferPointer, from client: ClientID) {
-        replica.received(bytes, from: client, at: Now.current())
+        replica.receive(bytes, from: client, at: Now.current())
     }
 
     func willDisconnect(_ client: ClientID, because reason: String) {
         reporter.add(.log(.warning, "state: client \(client.number) is disconnected: \(reason)"))
     }
-    func closed(_ client: ClientID) { replica.closed(client, at: Now.current()) }
-    func paused(_ client: ClientID, _ isPaused: Bool) { replica.paused(client, isPaused) }
+    func closed(_ client: ClientID) { replica.handleClientClosed(client, at: Now.current()) }
+    func paused(_ client: ClientID, _ isPaused: Bool) { replica.setClientPaused(client, isPaused) }
     func wantsInput(from client: ClientID) -> Bool { isReady && replica.wantsInput(from: client) }
 
     func turnEnded() {
@@ -149,8 +149,8 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
         if !scripts.postponed.isEmpty { loop.post { self.processRequests() } }
     }
 
-    var canDeferReads: Bool { replica.answersAwaitDisk }
-    var wantsImmediateWakeup: Bool { replica.wantsOutcomes }
+    var canDeferReads: Bool { replica.repliesAwaitDiskSync }
+    var wantsImmediateWakeup: Bool { replica.needsDiskOutcomesNow }
     func nextDeadline() -> MonotonicTime? { replica.nextDeadline(at: Now.current()) }
 
     // MARK: Requests from the sidecar
@@ -189,11 +189,11 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
         case .replicaUp(let peer): replica.replicaUp(peer, at: Now.current(), effects: &effects)
         case .replicaDown(let peer): replica.replicaDown(peer, at: Now.current(), effects: &effects)
         case .received(let message, let peer):
-            withKeepalive { replica.received(message, from: peer, at: $0, effects: &effects) }
-        case .hear(let channel, let text): replica.hear(ByteString(text), on: ByteString(channel))
+            withKeepalive { replica.receive(message, from: peer, at: $0, effects: &effects) }
+        case .hear(let channel, let text): replica.deliverPublished(ByteString(text), on: ByteString(channel))
         case .watch(let isWatched): self.isWatched = isWatched
         case .role: reporter.add(.role(replica.role))
-        case .leave: replica.leave(at: Now.current(), effects: &effects)
+        case .leave: replica.beginShutdown(at: Now.current(), effects: &effects)
         case .close: if isReady { replica.close(at: Now.current(), effects: &effects) } else { end() }
         }
     }
@@ -244,7 +244,7 @@ extension StateSettings {
             // Keep no log for absent replicas: the domain store's history may contain plaintext deployment orders that have since
             // been encrypted, and a new replica would receive them.
             replica.store.absentLogBytesMaximum = 0
-            replica.routeMessages()
+            replica.enableMessageRouting()
         }
         return ReplicaDriver(self, replica, in: around)
     }

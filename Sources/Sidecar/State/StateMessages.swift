@@ -64,7 +64,7 @@ enum StateProcessReport: Equatable {
     /// A message to show to the user at the terminal.
     case told(String)
     /// Why a strongly consistent state isn't responding or may stop soon, or nil if it is healthy.
-    case troubled(GroupTrouble?)
+    case troubled(RaftGroupProblem?)
     /// The state store has failed, and the process is exiting.
     case failed(String)
     case log(LogLevel, String)
@@ -162,8 +162,8 @@ extension StateProcessReport {
             case (7, 0): .troubled(nil)
             case (7, 3):
                 .troubled(
-                    GroupTrouble(
-                        kind: try unwrapOrThrow(GroupTrouble.Kind(rawValue: sanitizedText(fields[0]))),
+                    RaftGroupProblem(
+                        kind: try unwrapOrThrow(RaftGroupProblem.Kind(rawValue: sanitizedText(fields[0]))),
                         text: sanitizedText(fields[1]),
                         fix: sanitizedText(fields[2])))
             case (8, 1): .failed(sanitizedText(fields[0]))

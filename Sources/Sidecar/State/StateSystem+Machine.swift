@@ -4,10 +4,10 @@ import Primitives
 import ReplicatedState
 import SystemIO
 
-extension StateSystem {
-    /// A `StateSystem` that uses the real clock, random number generator and process CPU time.
-    static var machine: StateSystem {
-        var system = StateSystem()
+extension StateSystemServices {
+    /// A `StateSystemServices` that uses the real clock, random number generator and process CPU time.
+    static var machine: StateSystemServices {
+        var system = StateSystemServices()
         system.clock = { MonotonicTime.excludingSuspend().nanoseconds }
         system.processorTime = {
             var usage = rusage()

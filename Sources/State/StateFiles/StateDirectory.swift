@@ -21,7 +21,7 @@ package final class StateDirectory {
     /// Creates the directory and its parents if they are missing.
     package init(path: String) throws(StateDirectoryError) {
         self.path = path
-        try StateDirectory.make(path)
+        try StateDirectory.createDirectories(path)
         directory = Glibc.open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
         guard directory >= 0 else { throw StateDirectoryError("open(\(path))") }
         do {
@@ -58,7 +58,7 @@ package final class StateDirectory {
         close(directory)
     }
 
-    private static func make(_ path: String) throws(StateDirectoryError) {
+    private static func createDirectories(_ path: String) throws(StateDirectoryError) {
         var prefix = path.hasPrefix("/") ? "" : "."
         var refusal: StateDirectoryError?
         for part in path.split(separator: "/") {
@@ -126,11 +126,11 @@ package final class StateDirectory {
             let descriptor = try descriptor(of: file, makes: false)
             try check(fdatasync(descriptor) == 0, "fdatasync", file)
         case .rename(let from, let to):
-            forget(to)
+            closeCachedDescriptor(to)
             try check(renameat(directory, from, directory, to) == 0, "rename", from)
             for index in open.indices where open[index].name == from { open[index].name = to }
         case .remove(let file):
-            forget(file)
+            closeCachedDescriptor(file)
             try check(unlinkat(directory, file, 0) == 0 || errno == ENOENT, "unlink", file)
         case .syncDirectory: try check(fsync(directory) == 0, "fsync", ".")
         }
@@ -245,7 +245,7 @@ package final class StateDirectory {
         return descriptor
     }
 
-    private func forget(_ file: String) {
+    private func closeCachedDescriptor(_ file: String) {
         guard let index = open.firstIndex(where: { $0.name == file }) else { return }
         close(open.remove(at: index).descriptor)
     }

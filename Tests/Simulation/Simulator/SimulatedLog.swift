@@ -9,7 +9,7 @@ package struct SimulatedLog {
     package enum Violation: Error, Hashable, CustomStringConvertible {
         case lost(recovered: UInt64, promised: UInt64)
         case wrong(sequence: UInt64)
-        case refused(StateLogRefusal)
+        case refused(StateLogError)
         case silent(String)
 
         package var description: String {
@@ -31,9 +31,9 @@ package struct SimulatedLog {
     package private(set) var history: [UInt64] = [0]
     /// The last record that the log has reported as durable.
     package private(set) var promised: UInt64 = 0
-    package private(set) var opening: StateLogOpening?
+    package private(set) var opening: StateLogOpenResult?
     package private(set) var violation: Violation?
-    package private(set) var refusal: StateLogRefusal?
+    package private(set) var refusal: StateLogError?
     package private(set) var crashReason: String?
     package private(set) var isClosed = false
     package private(set) var isFull = false
@@ -222,7 +222,7 @@ package struct SimulatedLog {
     }
 
     /// Checks that the recovered records are exactly a prefix of the appended ones, and include all promised ones.
-    private mutating func finishOpening(_ opening: StateLogOpening) {
+    private mutating func finishOpening(_ opening: StateLogOpenResult) {
         self.opening = opening
         if sequence == 0 { readSnapshot() }
         chunks = []

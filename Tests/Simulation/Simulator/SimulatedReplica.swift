@@ -51,7 +51,7 @@ package final class SimulatedReplica {
     package var nextOperation: DiskOperation? { queue.next }
     package var isDiskIdle: Bool { queue.isIdle && jobs.isEmpty }
     /// The store and the keyspace may differ.
-    package var isWorking: Bool { replica.isWorking }
+    package var isWorking: Bool { replica.hasBackgroundWork }
 
     /// As a process that is killed, and started again; with an `id`, as another instance.
     package func restart(as id: InstanceID? = nil) {
@@ -90,11 +90,11 @@ package final class SimulatedReplica {
     }
 
     package func close() { turn { $0.close(at: $1, effects: &$2) } }
-    package func leave() { turn { $0.leave(at: $1, effects: &$2) } }
+    package func leave() { turn { $0.beginShutdown(at: $1, effects: &$2) } }
 
     // MARK: Clients
 
-    package func connect() -> ClientID { replica.accepted(from: "client", to: "state", at: now)! }
+    package func connect() -> ClientID { replica.acceptClient(from: "client", to: "state", at: now)! }
 
     package func send(_ words: String..., from client: ClientID) { send(words, from: client) }
 
@@ -104,7 +104,7 @@ package final class SimulatedReplica {
 
     /// Requests as they are on the wire, all in one turn.
     package func send(_ requests: [UInt8], from client: ClientID) {
-        requests.withUnsafeBytes { replica.received($0, from: client, at: now) }
+        requests.withUnsafeBytes { replica.receive($0, from: client, at: now) }
         turn { _, _, _ in }
     }
 
@@ -116,7 +116,7 @@ package final class SimulatedReplica {
 
     /// The client has closed its connection.
     package func hangUp(_ client: ClientID) {
-        replica.closed(client, at: now)
+        replica.handleClientClosed(client, at: now)
         turn { _, _, _ in }
     }
 
@@ -136,7 +136,7 @@ package final class SimulatedReplica {
         let client = connect()
         send(words, from: client)
         settle()
-        defer { replica.closed(client, at: now) }
+        defer { replica.handleClientClosed(client, at: now) }
         return takeReplies(client)
     }
 
@@ -145,7 +145,7 @@ package final class SimulatedReplica {
     package func meet(_ other: InstanceID) { turn { $0.replicaUp(other, at: $1, effects: &$2) } }
     package func part(_ other: InstanceID) { turn { $0.replicaDown(other, at: $1, effects: &$2) } }
     package func receive(_ message: [UInt8], from other: InstanceID) {
-        turn { $0.received(message, from: other, at: $1, effects: &$2) }
+        turn { $0.receive(message, from: other, at: $1, effects: &$2) }
     }
 
     // MARK: Inside
@@ -157,10 +157,10 @@ package final class SimulatedReplica {
     package var version: VersionVector { replica.store.version }
     package var statistics: ReplicatedStore.Statistics { replica.store.statistics }
     /// The weight of the changes that are kept for other replicas.
-    package var logWeight: Int { replica.store.log.weight }
+    package var logWeight: Int { replica.store.log.approximateMemorySize }
     package var stateHash: UInt64 { replica.store.stateHash() }
     /// The store's visible contents, and the digest of the keyspace that clients see.
-    package var shown: [Mutation] { replica.store.shown() }
+    package var shown: [Mutation] { replica.store.visibleContents() }
     package var keyspaceDigest: [UInt8] { replica.server.keyspace.digest() }
 
     // MARK: Time and the disk

@@ -96,11 +96,11 @@ package struct ByteString: Hashable, Comparable, Sendable {
     func withUnsafeBytes<Result>(_ body: (UnsafeRawBufferPointer) -> Result) -> Result {
         var scratch: UInt64 = 0
         defer { extendLifetime(storage) }
-        return withUnsafeMutablePointer(to: &scratch) { body(view(scratch: $0)) }
+        return withUnsafeMutablePointer(to: &scratch) { body(unsafeBuffer(scratch: $0)) }
     }
 
     /// Returns a pointer to the bytes, which is valid as long as `storage` and `scratch` are.
-    private func view(scratch: UnsafeMutablePointer<UInt64>) -> UnsafeRawBufferPointer {
+    private func unsafeBuffer(scratch: UnsafeMutablePointer<UInt64>) -> UnsafeRawBufferPointer {
         switch storage {
         case .inline(let low, let high, let count):
             scratch.pointee = (UInt64(low) | UInt64(high) << 32).littleEndian

@@ -35,10 +35,10 @@ struct Catalog {
         ByteString(prefix + [kind.rawValue] + name.bytes)
     }
 
-    static func holds(_ key: ByteString) -> Bool { key.first == 0 && key.starts(with: prefix) }
+    static func isCatalogKey(_ key: ByteString) -> Bool { key.first == 0 && key.starts(with: prefix) }
 
     /// Parses a catalog key into its kind and name. Returns nil if the kind is unknown, as one from a later release is.
-    static func entry(_ key: ByteString) -> (kind: Kind, name: ByteString)? {
+    static func parseKey(_ key: ByteString) -> (kind: Kind, name: ByteString)? {
         guard key.count > prefix.count, let kind = Kind(rawValue: key[prefix.count]) else { return nil }
         return (kind, ByteString(Array(key.bytes[(prefix.count + 1)...])))
     }
@@ -47,43 +47,43 @@ struct Catalog {
     var snapshot: [Mutation] { entries.keys.sorted().map { .setString($0, entries[$0] ?? .empty) } }
 
     /// Encodes a list of words as the value of a catalog entry.
-    static func value(_ words: [ByteString]) -> ByteString {
+    static func encodeValue(_ words: [ByteString]) -> ByteString {
         var out = CompactWriter()
-        out.strings(words)
+        out.writeStrings(words)
         return ByteString(out.bytes)
     }
 
     /// Decodes the words of a catalog entry, or returns an empty list if the value is unreadable. Ignores fields that a later
     /// release appends.
-    static func words(_ value: ByteString) -> [ByteString] {
+    static func decodeWords(_ value: ByteString) -> [ByteString] {
         var reader = CompactReader(value.bytes)
-        return (try? reader.strings()) ?? []
+        return (try? reader.readStrings()) ?? []
     }
 }
 
 extension Keyspace {
     /// Sets a catalog entry, or removes it if `words` is nil, and records the mutation.
-    mutating func setCatalog(_ kind: Catalog.Kind, _ name: ByteString, _ words: [ByteString]?) {
+    mutating func setCatalogEntry(_ kind: Catalog.Kind, _ name: ByteString, _ words: [ByteString]?) {
         let key = Catalog.key(kind, name)
-        let value = words.map(Catalog.value)
+        let value = words.map(Catalog.encodeValue)
         guard value != nil || catalog.entries[key] != nil else { return }
-        placeInCatalog(key, value)
+        storeCatalogValue(key, value)
         record(value.map { .setString(key, $0) } ?? .delete(key))
     }
 
     /// Applies a mutation of one catalog entry, or `deleteAll`, which clears the catalog.
     mutating func applyToCatalog(_ mutation: Mutation) {
         switch mutation {
-        case .deleteAll: for key in catalog.entries.keys { placeInCatalog(key, nil) }
-        case .setString(let key, let value), .editString(let key, let value): placeInCatalog(key, value)
-        case .delete(let key), .expire(let key): placeInCatalog(key, nil)
+        case .deleteAll: for key in catalog.entries.keys { storeCatalogValue(key, nil) }
+        case .setString(let key, let value), .editString(let key, let value): storeCatalogValue(key, value)
+        case .delete(let key), .expire(let key): storeCatalogValue(key, nil)
         default: break
         }
     }
 
-    private mutating func placeInCatalog(_ key: ByteString, _ value: ByteString?) {
+    private mutating func storeCatalogValue(_ key: ByteString, _ value: ByteString?) {
         func bytes(_ value: ByteString?) -> Int {
-            value.map { Footprint.of(key, Value(string: $0), hasReplicas: false) } ?? 0
+            value.map { Footprint.estimatedBytes(key, Value(string: $0), hasReplicas: false) } ?? 0
         }
         footprint &+= bytes(value) - bytes(catalog.entries[key])
         catalog.entries[key] = value

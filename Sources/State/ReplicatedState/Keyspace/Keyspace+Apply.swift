@@ -23,28 +23,30 @@ extension Keyspace {
             applyToCatalog(mutation)
             return deleteEverything()
         }
-        if Catalog.holds(stored) { return applyToCatalog(mutation) }
-        guard let (database, key) = Keyspace.resolve(stored) else { return applySharedEvent(mutation) }
+        if Catalog.isCatalogKey(stored) { return applyToCatalog(mutation) }
+        guard let (database, key) = Keyspace.decodeMutationKey(stored) else {
+            return applySharedEvent(mutation)
+        }
         selected = database
         switch mutation {
         case .deleteAll, .large: break
         case .delete, .expire:
-            guard let index = place(key) else { return }
+            guard let index = itemIndex(key) else { return }
             remove(key, at: index, as: nil)
             notify(of: mutation, key)
         case .setExpiry(_, let time):
-            guard let index = place(key) else { return }
-            let isOther = placeExpiry(key, at: index, time?.milliseconds ?? Item.never)
-            changed(key)
+            guard let index = itemIndex(key) else { return }
+            let isOther = setExpiryWithoutRecording(key, at: index, time?.milliseconds ?? Item.never)
+            markChanged(key)
             if isOther { notify(of: mutation, key) }
         case .setString(_, let value), .editString(_, let value):
             applyString(key, Value(string: value), mutation)
         case .addToString(_, let amount):
-            let old = place(key).flatMap { value(at: $0).string?.integer } ?? 0
+            let old = itemIndex(key).flatMap { value(at: $0).string?.integer } ?? 0
             applyString(key, .integer(old &+ amount), mutation)
         case .setField, .addToField, .removeField: applyToHash(key, mutation)
         case .addMember, .removeMember: applyToSet(key, mutation)
-        case .setScore, .addToScore, .removeScored: applyToSorted(key, mutation)
+        case .setScore, .addToScore, .removeScored: applyToSortedSet(key, mutation)
         case .setEntry, .removeEntry: applyToStream(key, mutation)
         case .insertElements, .setElement, .removeElements: applyToList(key, mutation)
         }
@@ -56,24 +58,25 @@ extension Keyspace {
         case .flush(let database)?:
             guard databases.indices.contains(database) else { return }
             selected = database
-            clearSelected()
+            clearSelectedDatabase()
         case .copy(let source, let target)?:
-            guard let from = Keyspace.resolve(source), let (database, key) = Keyspace.resolve(target),
+            guard let from = Keyspace.decodeMutationKey(source),
+                let (database, key) = Keyspace.decodeMutationKey(target),
                 let value = databases[from.database].items[from.key]?.value.copied()
             else { return }
             selected = database
-            if let index = place(key) { remove(key, at: index, as: nil) }
+            if let index = itemIndex(key) { remove(key, at: index, as: nil) }
             put(value, under: key, expiry: Item.never)
             notify(of: .large(change), key)
         }
     }
 
     /// Returns the key's item index, even if the key has expired.
-    private func place(_ key: ByteString) -> Int? { databases[selected].items.index(of: key) }
+    private func itemIndex(_ key: ByteString) -> Int? { databases[selected].items.index(of: key) }
 
     /// Returns the key's item index if its value has type `kind`. A key of another type is removed.
-    private mutating func place(_ key: ByteString, of kind: Value.Kind) -> Int? {
-        guard let index = place(key) else { return nil }
+    private mutating func itemIndex(_ key: ByteString, of kind: Value.Kind) -> Int? {
+        guard let index = itemIndex(key) else { return nil }
         if value(at: index).kind == kind { return index }
         remove(key, at: index, as: nil)
         return nil
@@ -81,10 +84,10 @@ extension Keyspace {
 
     /// Returns the item index of a key of type `kind`. A missing key is created, unless the mutation only removes or replaces
     /// existing elements.
-    private mutating func place(
+    private mutating func itemIndex(
         _ key: ByteString, for mutation: Mutation, _ kind: Value.Kind, _ make: (SeededHash) -> Value
     ) -> Int? {
-        if let index = place(key, of: kind) { return index }
+        if let index = itemIndex(key, of: kind) { return index }
         switch mutation {
         case .removeField, .removeMember, .removeScored, .removeEntry, .removeElements, .setElement:
             return nil
@@ -93,12 +96,14 @@ extension Keyspace {
     }
 
     private mutating func applyString(_ key: ByteString, _ value: Value, _ mutation: Mutation) {
-        if let index = place(key, of: .string) { replace(at: index, value) } else { add(key, value) }
+        if let index = itemIndex(key, of: .string) { replace(at: index, value) } else { add(key, value) }
         notify(of: mutation, key)
     }
 
     private mutating func applyToHash(_ key: ByteString, _ mutation: Mutation) {
-        guard let index = place(key, for: mutation, .hash, { .hash(HashObject(hash: $0)) }) else { return }
+        guard let index = itemIndex(key, for: mutation, .hash, { .hash(HashObject(hash: $0)) }) else {
+            return
+        }
         guard case .hash(let object) = value(at: index) else { return }
         switch mutation {
         case .setField(_, let field, let value): object.set(field, value, limits: settings)
@@ -109,11 +114,11 @@ extension Keyspace {
         default: break
         }
         notify(of: mutation, key)
-        settle(key, at: index, isEmpty: object.table.isEmpty)
+        finishCollectionChange(key, at: index, isEmpty: object.table.isEmpty)
     }
 
     private mutating func applyToSet(_ key: ByteString, _ mutation: Mutation) {
-        guard let index = place(key, for: mutation, .set, { .set(SetObject(hash: $0)) }) else { return }
+        guard let index = itemIndex(key, for: mutation, .set, { .set(SetObject(hash: $0)) }) else { return }
         guard case .set(let object) = value(at: index) else { return }
         switch mutation {
         case .addMember(_, let member): _ = object.add(member, limits: settings)
@@ -121,11 +126,12 @@ extension Keyspace {
         default: break
         }
         notify(of: mutation, key)
-        settle(key, at: index, isEmpty: object.count == 0)
+        finishCollectionChange(key, at: index, isEmpty: object.count == 0)
     }
 
-    private mutating func applyToSorted(_ key: ByteString, _ mutation: Mutation) {
-        guard let index = place(key, for: mutation, .sorted, { .sorted(SortedObject(hash: $0)) }) else {
+    private mutating func applyToSortedSet(_ key: ByteString, _ mutation: Mutation) {
+        guard let index = itemIndex(key, for: mutation, .sorted, { .sorted(SortedSetObject(hash: $0)) })
+        else {
             return
         }
         guard case .sorted(let object) = value(at: index) else { return }
@@ -138,13 +144,13 @@ extension Keyspace {
         case .removeScored(_, let member): _ = object.remove(member)
         default: break
         }
-        if object.count > 0 { noteReady(key) }
+        if object.count > 0 { markKeyReady(key) }
         notify(of: mutation, key)
-        settle(key, at: index, isEmpty: object.count == 0)
+        finishCollectionChange(key, at: index, isEmpty: object.count == 0)
     }
 
     private mutating func applyToList(_ key: ByteString, _ mutation: Mutation) {
-        guard let index = place(key, for: mutation, .list, { _ in .list(ListObject()) }) else { return }
+        guard let index = itemIndex(key, for: mutation, .list, { _ in .list(ListObject()) }) else { return }
         guard case .list(let object) = value(at: index) else { return }
         switch mutation {
         case .insertElements(_, let position, let elements):
@@ -160,70 +166,72 @@ extension Keyspace {
             remove(start..<start + min(max(count, 0), object.ring.count - start), of: object)
         default: break
         }
-        if !object.ring.isEmpty { noteReady(key) }
+        if !object.ring.isEmpty { markKeyReady(key) }
         notify(of: mutation, key, left: object.ring.count)
-        settle(key, at: index, isEmpty: object.ring.isEmpty)
+        finishCollectionChange(key, at: index, isEmpty: object.ring.isEmpty)
     }
 
     private mutating func applyToStream(_ key: ByteString, _ mutation: Mutation) {
-        guard let index = place(key, for: mutation, .stream, { _ in .stream(StreamObject()) }) else { return }
+        guard let index = itemIndex(key, for: mutation, .stream, { _ in .stream(StreamObject()) }) else {
+            return
+        }
         guard case .stream(let object) = value(at: index) else { return }
         switch mutation {
         case .setEntry(_, let name, let value) where name.count != 16:
-            return applyRecord(name, value, to: key, at: index, object)
+            return applyStreamMetadata(name, value, to: key, at: index, object)
         case .removeEntry(_, let name) where name.count != 16:
-            return applyRecord(name, nil, to: key, at: index, object)
+            return applyStreamMetadata(name, nil, to: key, at: index, object)
         case .setEntry(_, let name, let value):
             guard let id = EntryID(name) else { break }
             if id == .least {
-                if let last = EntryID(value) { object.setLast(last) }
-            } else if let words = StreamWords.unpacked(value) {
+                if let last = EntryID(value) { object.setLastID(last) }
+            } else if let words = StreamEntryCoding.unpacked(value) {
                 object.set(id, words)
-                noteReady(key)
+                markKeyReady(key)
             }
         case .removeEntry(_, let name):
-            if let id = EntryID(name), object.remove(id) { object.settleLast() }
+            if let id = EntryID(name), object.remove(id) { object.recomputeLastID() }
         default: break
         }
         notify(of: mutation, key)
-        changed(at: index)
+        markChanged(at: index)
     }
 
     mutating func deleteEverything() {
         for number in databases.indices {
             selected = number
-            clearSelected()
+            clearSelectedDatabase()
         }
         selected = 0
     }
 
     /// Empties the selected database without recording a mutation.
-    mutating func clearSelected() {
+    mutating func clearSelectedDatabase() {
         if isTracked { isEmptied = true }
         let old = databases[selected].items
         guard !old.isEmpty else { return }
         let bytes = databases[selected].footprint
         let expiries = databases[selected].expiries
-        discard((old, expiries), elements: bytes / Limits.largeElementBytes)
+        freeInBackgroundIfLarge((old, expiries), elements: bytes / Limits.largeElementBytes)
         databases[selected].items.removeAll()
         databases[selected].expiries = ScoreTree()
         changes &+= old.count
-        noteAllReady()
-        grow(by: -bytes)
+        markAllBlockedKeysReady()
+        adjustFootprint(by: -bytes)
         for watched in databases[selected].watched.keys where old.index(of: watched) != nil {
-            changed(watched)
+            markChanged(watched)
         }
     }
 
     /// Marks all keys of the selected database that have blocked clients as ready, so that those clients are checked again.
-    mutating func noteAllReady() {
+    mutating func markAllBlockedKeysReady() {
         for index in 0..<databases[selected].waiting.count {
             ready.append((selected, databases[selected].waiting[index].key))
         }
     }
 
     /// Marks a key as ready, because it has new elements or its stream was deleted. Clients blocked on it are served after the command.
-    mutating func noteReady(_ key: ByteString) {
+    mutating func markKeyReady(_ key: ByteString) {
         guard !databases[selected].waiting.isEmpty, databases[selected].waiting.index(of: key) != nil else {
             return
         }

@@ -3,13 +3,13 @@
 import Primitives
 
 extension Keyspace {
-    func integer(_ index: Int) throws(RedisError) -> Int64 {
+    func integerArgument(_ index: Int) throws(RedisError) -> Int64 {
         guard let value = arguments[index].integer else { throw .notInteger }
         return value
     }
 
-    func integer(_ index: Int, in range: ClosedRange<Int64>) throws(RedisError) -> Int64 {
-        let value = try integer(index)
+    func integerArgument(_ index: Int, in range: ClosedRange<Int64>) throws(RedisError) -> Int64 {
+        let value = try integerArgument(index)
         guard range.contains(value) else {
             throw RedisError(
                 "value is out of range, value must between \(range.lowerBound) and \(range.upperBound)")
@@ -17,30 +17,30 @@ extension Keyspace {
         return value
     }
 
-    func positive(_ index: Int) throws(RedisError) -> Int64 {
+    func nonNegativeArgument(_ index: Int) throws(RedisError) -> Int64 {
         guard let value = arguments[index].integer, value >= 0 else { throw .notPositive }
         return value
     }
 
     /// Parses argument `index` as an integer of at least `least`, or throws `error`.
-    func count(_ index: Int, atLeast least: Int64, or error: String) throws(RedisError) -> Int {
+    func countArgument(_ index: Int, atLeast least: Int64, or error: String) throws(RedisError) -> Int {
         guard let value = arguments[index].integer, value >= least else { throw RedisError(error) }
         return Int(value)
     }
 
-    func double(_ index: Int, or error: RedisError = .notFloat) throws(RedisError) -> Double {
+    func doubleArgument(_ index: Int, or error: RedisError = .notFloat) throws(RedisError) -> Double {
         guard let value = arguments[index].double else { throw error }
         return value
     }
 
-    func database(_ index: Int) throws(RedisError) -> Int {
-        let number = try integer(index, in: Int64(Int32.min)...Int64(Int32.max))
+    func databaseArgument(_ index: Int) throws(RedisError) -> Int {
+        let number = try integerArgument(index, in: Int64(Int32.min)...Int64(Int32.max))
         guard number >= 0, number < Limits.stateDatabases else { throw .badDatabase }
         return Int(number)
     }
 
     /// Parses the timeout of a blocking command, which is given in seconds, and returns it in milliseconds.
-    func timeout(_ index: Int) throws(RedisError) -> Int64 {
+    func timeoutArgument(_ index: Int) throws(RedisError) -> Int64 {
         guard let seconds = ExtendedDouble(arguments[index]) else {
             throw RedisError("timeout is not a float or out of range")
         }
@@ -50,7 +50,7 @@ extension Keyspace {
     }
 
     /// Resolves negative indices, and clamps both to 0 ..< count; nil if the range is empty.
-    static func range(_ start: Int64, _ end: Int64, count: Int) -> Range<Int>? {
+    static func clampedRange(_ start: Int64, _ end: Int64, count: Int) -> Range<Int>? {
         var start = start
         var end = end
         let count = Int64(count)

@@ -26,13 +26,13 @@ extension Keyspace {
             own.add(["-"])
             total.add(own)
         }
-        return total.text
+        return total.hexDigits
     }
 
     /// The digest of one key's value.
     func digest(of key: ByteString) -> [UInt8] {
-        guard let item = databases[selected].items[key] else { return DigestSum().text }
-        return Keyspace.digest(item.value).text
+        guard let item = databases[selected].items[key] else { return DigestSum().hexDigits }
+        return Keyspace.digest(item.value).hexDigits
     }
 
     private static func digest(_ value: Value) -> DigestSum {
@@ -47,10 +47,10 @@ extension Keyspace {
             for index in 0..<hash.table.count {
                 sum.add(["hash", hash.table[index].key, hash.table[index].value])
             }
-        case .set(let set): set.visit { sum.add(["set", $0]) }
+        case .set(let set): set.forEachMember { sum.add(["set", $0]) }
         case .sorted(let sorted):
             for index in 0..<sorted.table.count {
-                let score = ByteString(DecimalText.score(sorted.table[index].value))
+                let score = ByteString(DecimalText.formatScore(sorted.table[index].value))
                 sum.add(["zset", sorted.table[index].key, score])
             }
         case .stream(let stream):
@@ -81,9 +81,9 @@ private struct DigestSum {
         }
     }
 
-    mutating func add(_ other: DigestSum) { add([ByteString(other.text)]) }
+    mutating func add(_ other: DigestSum) { add([ByteString(other.hexDigits)]) }
 
-    var text: [UInt8] {
+    var hexDigits: [UInt8] {
         let digits = Array("0123456789abcdef".utf8)
         var text = [UInt8](repeating: digits[0], count: 8)
         for word in [high, low] {

@@ -91,11 +91,11 @@ extension Keyspace {
     @inline(__always)
     mutating func notify(_ kind: KeyEventClasses, _ name: @autoclosure () -> String, _ key: ByteString) {
         if settings.events.union(strong.sharedEvents).isDisjoint(with: kind) { return }
-        note(kind, name(), key)
+        queueEvent(kind, name(), key)
     }
 
-    private mutating func note(_ kind: KeyEventClasses, _ name: String, _ key: ByteString) {
-        if strong.sharedEvents.contains(kind) { share(kind, name, key) }
+    private mutating func queueEvent(_ kind: KeyEventClasses, _ name: String, _ key: ByteString) {
+        if strong.sharedEvents.contains(kind) { recordSharedEvent(kind, name, key) }
         guard settings.events.subtracting(strong.toldEvents).contains(kind),
             events.count < Limits.stateEventsMaximum
         else { return }

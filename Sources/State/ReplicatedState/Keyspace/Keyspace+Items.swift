@@ -13,8 +13,8 @@ extension Keyspace {
         let expiry = databases[selected].items[index].value.expiry
         if expiry != Item.never, ends > expiry {
             // Don't remove an expired key while a background job has locked it. Only reads reach this point in that case.
-            if large.locksKeys, large.holds(key, writes: true) { return nil }
-            remove(key, at: index, as: .expire(stored(key)))
+            if large.locksKeys, large.blocksAccess(key, writes: true) { return nil }
+            remove(key, at: index, as: .expire(mutationKey(key)))
             if !touched.isEmpty { touched[touched.count - 1].hasExpired = true }
             statistics.expired &+= 1
             notify(.expired, "expired", key)
@@ -25,7 +25,7 @@ extension Keyspace {
 
     /// Looks up a key like `find`, for a read command: also counts the hit or miss, and updates the key's access time.
     @inline(__always)
-    mutating func findToRead(_ key: ByteString) -> Int? {
+    mutating func findForRead(_ key: ByteString) -> Int? {
         guard let index = find(key) else {
             statistics.misses &+= 1
             notify(.missed, "keymiss", key)
@@ -33,8 +33,8 @@ extension Keyspace {
         }
         statistics.hits &+= 1
         let second = now / 1000
-        if databases[selected].items[index].value.touched != second {
-            databases[selected].items[index].value.touched = second
+        if databases[selected].items[index].value.lastAccessSecond != second {
+            databases[selected].items[index].value.lastAccessSecond = second
         }
         return index
     }
@@ -42,13 +42,13 @@ extension Keyspace {
     func value(at index: Int) -> Value { databases[selected].items[index].value.value }
     func item(at index: Int) -> Item { databases[selected].items[index].value }
 
-    mutating func valueToRead(_ key: ByteString) -> Value? {
-        findToRead(key).map { value(at: $0) }
+    mutating func findValueForRead(_ key: ByteString) -> Value? {
+        findForRead(key).map { value(at: $0) }
     }
 
     /// Returns the string stored at `key`, or nil if the key doesn't exist.
-    mutating func stringToRead(_ key: ByteString) throws(RedisError) -> ByteString? {
-        guard let index = findToRead(key) else { return nil }
+    mutating func findStringForRead(_ key: ByteString) throws(RedisError) -> ByteString? {
+        guard let index = findForRead(key) else { return nil }
         guard let string = value(at: index).string else { throw .wrongType }
         return string
     }
@@ -61,10 +61,10 @@ extension Keyspace {
     @discardableResult
     mutating func add(_ key: ByteString, _ value: Value, isNew: Bool = true) -> Int {
         var item = Item(value)
-        item.touched = now / 1000
-        grow(by: item.measure(under: key, hasReplicas: settings.hasReplicas))
+        item.lastAccessSecond = now / 1000
+        adjustFootprint(by: item.updateFootprint(under: key, hasReplicas: settings.hasReplicas))
         let index = databases[selected].items.insert(key, item)
-        changed(key)
+        markChanged(key)
         if isNew { notify(.new, "new", key) }
         return index
     }
@@ -72,33 +72,34 @@ extension Keyspace {
     /// Replaces a key's value of any type, without recording a mutation or changing the expiry.
     mutating func replace(at index: Int, _ value: Value) {
         databases[selected].items[index].value.value = value
-        changed(at: index)
+        markChanged(at: index)
     }
 
     /// Handles a change to the value at `index`: updates its memory footprint and notifies its watchers.
-    mutating func changed(at index: Int) { changed(resized(at: index)) }
+    mutating func markChanged(at index: Int) { markChanged(updateFootprint(at: index)) }
 
     /// Recomputes the memory footprint of the value at `index`, and returns its key.
     @discardableResult
-    mutating func resized(at index: Int) -> ByteString {
+    mutating func updateFootprint(at index: Int) -> ByteString {
         let key = databases[selected].items[index].key
         let hasReplicas = settings.hasReplicas
-        grow(by: databases[selected].items[index].value.measure(under: key, hasReplicas: hasReplicas))
-        if large.isSnapshotRunning, isRecording, value(at: index).pieces / 8 >= large.threshold {
+        adjustFootprint(
+            by: databases[selected].items[index].value.updateFootprint(under: key, hasReplicas: hasReplicas))
+        if large.isSnapshotRunning, isRecording, value(at: index).storedElementCount / 8 >= large.threshold {
             large.elements += large.threshold
         }
         return key
     }
 
     /// Notifies the clients that watch the key.
-    mutating func changed(_ key: ByteString) {
+    mutating func markChanged(_ key: ByteString) {
         changes &+= 1
-        if isTracked { touch(key) }
+        if isTracked { recordChangedKey(key) }
         if databases[selected].watched.isEmpty { return }
-        disturbWatchers(of: key)
+        invalidateWatchers(of: key)
     }
 
-    private mutating func disturbWatchers(of key: ByteString) {
+    private mutating func invalidateWatchers(of key: ByteString) {
         guard let index = databases[selected].watched.index(of: key) else { return }
         let isGone = databases[selected].items.index(of: key) == nil
         for position in databases[selected].watched[index].value.indices {
@@ -119,13 +120,13 @@ extension Keyspace {
         let item = databases[selected].items.remove(at: index)
         if item.expiry != Item.never {
             databases[selected].expiries.remove(key, score: Double(item.expiry))
-            grow(by: -Footprint.expiry)
+            adjustFootprint(by: -Footprint.expiry)
         }
-        if case .stream = item.value { noteReady(key) }
-        grow(by: -item.footprint)
-        discard(item.value, elements: item.value.pieces)
+        if case .stream = item.value { markKeyReady(key) }
+        adjustFootprint(by: -item.footprint)
+        freeInBackgroundIfLarge(item.value, elements: item.value.storedElementCount)
         if let mutation { record(mutation) }
-        changed(key)
+        markChanged(key)
         return item.value
     }
 
@@ -133,17 +134,17 @@ extension Keyspace {
     @discardableResult
     mutating func delete(_ key: ByteString) -> Bool {
         guard let index = find(key) else { return false }
-        remove(key, at: index, as: .delete(stored(key)))
+        remove(key, at: index, as: .delete(mutationKey(key)))
         return true
     }
 
     /// Finishes a change to the collection at `index`: deletes the key if the collection is empty, and otherwise marks it as changed.
-    mutating func settle(_ key: ByteString, at index: Int, isEmpty: Bool) {
+    mutating func finishCollectionChange(_ key: ByteString, at index: Int, isEmpty: Bool) {
         if isEmpty {
             remove(key, at: index, as: nil)
             notify(.generic, "del", key)
         } else {
-            changed(at: index)
+            markChanged(at: index)
         }
     }
 
@@ -151,18 +152,18 @@ extension Keyspace {
 
     /// Sets or clears the expiry of the key at `index`, and records a mutation if it changes.
     mutating func setExpiry(_ key: ByteString, at index: Int, _ expiry: Int64) {
-        guard placeExpiry(key, at: index, expiry) else { return }
+        guard setExpiryWithoutRecording(key, at: index, expiry) else { return }
         let time = expiry == Item.never ? nil : WallTime(milliseconds: expiry)
-        record(.setExpiry(stored(key), time))
+        record(.setExpiry(mutationKey(key), time))
     }
 
     /// Sets a key's expiry without recording a mutation. Returns false if the expiry is unchanged.
     @discardableResult
-    mutating func placeExpiry(_ key: ByteString, at index: Int, _ expiry: Int64) -> Bool {
+    mutating func setExpiryWithoutRecording(_ key: ByteString, at index: Int, _ expiry: Int64) -> Bool {
         let old = databases[selected].items[index].value.expiry
         guard old != expiry else { return false }
         if old == Item.never || expiry == Item.never {
-            grow(by: old == Item.never ? Footprint.expiry : -Footprint.expiry)
+            adjustFootprint(by: old == Item.never ? Footprint.expiry : -Footprint.expiry)
         }
         if old != Item.never { databases[selected].expiries.remove(key, score: Double(old)) }
         if expiry != Item.never {
@@ -184,7 +185,7 @@ extension Keyspace {
     }
 
     /// Removes at most `count` expired keys, and returns their number.
-    mutating func expireDue(atMost count: Int) -> Int {
+    mutating func removeExpiredKeys(atMost count: Int) -> Int {
         if large.locksKeys { return 0 }
         let before = selected
         defer { selected = before }
@@ -243,19 +244,19 @@ extension Keyspace {
 
     /// Returns the form that a key of the selected database has in mutations, which also encodes the database.
     @inline(__always)
-    func stored(_ key: ByteString) -> ByteString { Keyspace.stored(key, in: selected) }
+    func mutationKey(_ key: ByteString) -> ByteString { Keyspace.mutationKey(key, in: selected) }
 
     @inline(__always)
-    static func stored(_ key: ByteString, in database: Int) -> ByteString {
+    static func mutationKey(_ key: ByteString, in database: Int) -> ByteString {
         if database == 0, key.first != 0 { return key }
         let isMarked = database == Catalog.database && key.starts(with: Catalog.marker)
         return ByteString([0, isMarked ? Catalog.escape : UInt8(truncatingIfNeeded: database)] + key.bytes)
     }
 
     /// Decodes a mutation's key into its database and key. Returns nil if it belongs to no database, as a catalog entry does.
-    static func resolve(_ stored: ByteString) -> (database: Int, key: ByteString)? {
+    static func decodeMutationKey(_ stored: ByteString) -> (database: Int, key: ByteString)? {
         guard stored.first == 0 else { return (0, stored) }
-        guard stored.count >= 2, !Catalog.holds(stored) else { return nil }
+        guard stored.count >= 2, !Catalog.isCatalogKey(stored) else { return nil }
         let database = stored[1] == Catalog.escape ? Catalog.database : Int(stored[1])
         return database < Limits.stateDatabases ? (database, ByteString(Array(stored.bytes[2...]))) : nil
     }

@@ -17,7 +17,7 @@ enum Footprint {
     /// - Parameter hasReplicas: whether to add the replicated store's copies, which are strings where the keyspace has numbers or
     ///   unpacked entries.
     @inline(__always)
-    static func of(_ key: ByteString, _ value: Value, hasReplicas: Bool) -> Int {
+    static func estimatedBytes(_ key: ByteString, _ value: Value, hasReplicas: Bool) -> Int {
         let own = Footprint.key &+ key.allocatedBytes &+ value.footprint
         guard hasReplicas else { return own }
         switch value {
@@ -32,7 +32,7 @@ enum Footprint {
 extension Keyspace {
     /// Adds `bytes`, which may be negative, to the memory footprint of the keyspace and the selected database.
     @inline(__always)
-    mutating func grow(by bytes: Int) {
+    mutating func adjustFootprint(by bytes: Int) {
         guard bytes != 0 else { return }
         footprint &+= bytes
         databases[selected].footprint &+= bytes

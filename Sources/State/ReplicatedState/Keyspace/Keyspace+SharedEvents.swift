@@ -14,7 +14,7 @@ extension Keyspace {
 
     /// Starts recording events for the other replicas. Called before the leader runs commands; `strong.sharedEvents` is cleared
     /// afterwards.
-    mutating func shareEvents() {
+    mutating func beginSharingEvents() {
         strong.sharedEvents = strong.wantedEvents
         guard !strong.sharedEvents.isEmpty else { return }
         var out = CompactWriter()
@@ -22,11 +22,11 @@ extension Keyspace {
         record(.removeMember(Keyspace.eventsKey, ByteString(out.bytes)))
     }
 
-    mutating func share(_ kind: KeyEventClasses, _ name: String, _ key: ByteString) {
+    mutating func recordSharedEvent(_ kind: KeyEventClasses, _ name: String, _ key: ByteString) {
         var out = CompactWriter()
         out.unsigned(UInt64(kind.rawValue))
         out.string(ByteString(name))
-        out.string(stored(key))
+        out.string(mutationKey(key))
         record(.addMember(Keyspace.eventsKey, ByteString(out.bytes)))
     }
 
@@ -42,7 +42,8 @@ extension Keyspace {
             var reader = CompactReader(value.bytes)
             guard let kind = try? reader.unsigned(), UInt64(settings.events.rawValue) & kind != 0,
                 let name = try? reader.string(), let stored = try? reader.string(),
-                let (database, key) = Keyspace.resolve(stored), events.count < Limits.stateEventsMaximum
+                let (database, key) = Keyspace.decodeMutationKey(stored),
+                events.count < Limits.stateEventsMaximum
             else { return }
             events.append(KeyEvent(name: name.text, database: database, key: key))
         default: break

@@ -23,8 +23,8 @@ package struct Keyspace {
     /// The estimated memory use of all keys, in bytes; see `Footprint`.
     var footprint = 0
     var statistics = Statistics()
-    var strong = StrongNeeds()
-    var large = LargeWork()
+    var strong = PeerRequirements()
+    var large = BackgroundWorkState()
 
     // MARK: Inputs of the running command
 
@@ -59,14 +59,14 @@ package struct Keyspace {
     /// The total number of changes, whether or not they were recorded as mutations.
     var changes = 0
     /// The condition that the command has blocked on, or nil if it hasn't blocked.
-    var wait: Wait?
+    var wait: BlockingCondition?
     /// Keys with blocked clients that may now be served, for example because elements were added.
     var ready: [(database: Int, key: ByteString)] = []
     /// Keyspace events, in order, if they are enabled; see `notify`.
     var events: [KeyEvent] = []
     /// Whether any client uses key tracking, in which case changed keys and flushes are recorded; see `TrackingTable`.
     var isTracked = false
-    var touched: [TouchedKey] = []
+    var touched: [ChangedKey] = []
     var isEmptied = false
     /// Clients that watch a key which has changed.
     var disturbed: [ClientID] = []
@@ -95,7 +95,7 @@ package struct Keyspace {
         init(_ value: Value) { self.value = value }
 
         /// The time of the key's last access, in seconds since 1970.
-        var touched: Int64 {
+        var lastAccessSecond: Int64 {
             get { Int64(second) }
             set { second = UInt32(clamping: newValue) }
         }
@@ -104,9 +104,9 @@ package struct Keyspace {
         var footprint: Int { Int(footprintBits) &<< Int(footprintShift) }
 
         /// Recomputes the item's memory footprint, and returns the change in bytes.
-        mutating func measure(under key: ByteString, hasReplicas: Bool) -> Int {
+        mutating func updateFootprint(under key: ByteString, hasReplicas: Bool) -> Int {
             let before = footprint
-            let bytes = Footprint.of(key, value, hasReplicas: hasReplicas)
+            let bytes = Footprint.estimatedBytes(key, value, hasReplicas: hasReplicas)
             let shift = max(0, Int.bitWidth &- 16 &- bytes.leadingZeroBitCount)
             footprintShift = UInt8(truncatingIfNeeded: shift)
             footprintBits = UInt16(truncatingIfNeeded: bytes &>> shift)
@@ -133,7 +133,7 @@ package struct Keyspace {
     }
 
     /// The requirements that the other replicas place on this replica under strong consistency.
-    struct StrongNeeds {
+    struct PeerRequirements {
         /// Whether another replica runs release 0.1.0, which would lose consumer groups.
         var hasOlder = false
         /// The event classes that the replicas publish, and the classes being recorded in the current log entry.
@@ -164,7 +164,7 @@ package struct ClientID: Hashable, Comparable, Sendable {
 }
 
 /// The condition that a blocking command waits for.
-struct Wait {
+struct BlockingCondition {
     enum Purpose {
         case pop(from: ListEnd)
         case move(from: ListEnd, to: ListEnd, destination: ByteString)
@@ -173,7 +173,7 @@ struct Wait {
         case popScores(highest: Bool, count: Int)
         /// A blocked XREAD, which returns up to `count` entries after the given ID of a stream.
         case read(after: [ByteString: EntryID], count: Int)
-        case readGroup(GroupRead)
+        case readGroup(ConsumerGroupRead)
         /// A forwarded command, which is sent to the Raft leader again when a key is ready; see StateServer+Group.swift. `group`
         /// is the consumer group of an XREADGROUP.
         case ask(Value.Kind, group: ByteString?)

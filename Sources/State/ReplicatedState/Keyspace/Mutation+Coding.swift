@@ -37,8 +37,8 @@ extension Mutation {
         case .setScore: .setScore
         case .addToScore: .addToScore
         case .removeScored: .removeScored
-        case .setEntry: isOfConsumerGroup ? .setGroupRecord : .setEntry
-        case .removeEntry: isOfConsumerGroup ? .removeGroupRecord : .removeEntry
+        case .setEntry: changesConsumerGroup ? .setGroupRecord : .setEntry
+        case .removeEntry: changesConsumerGroup ? .removeGroupRecord : .removeEntry
         case .insertElements: .insertElements
         case .setElement: .setElement
         case .removeElements: .removeElements
@@ -79,7 +79,7 @@ extension Mutation {
             out.signed(amount)
         case .setScore(_, let member, let score), .addToScore(_, let member, let score):
             out.string(member)
-            out.fixed(score.bitPattern)
+            out.fixedUInt64(score.bitPattern)
         case .insertElements(_, let index, let elements):
             out.unsigned(UInt64(index))
             out.unsigned(UInt64(elements.count))
@@ -124,7 +124,7 @@ extension Mutation {
         case .deleteAll: .deleteAll
         case .delete: .delete(key)
         case .copy: .large(LargeChange(.copy(try reader.string(), to: key)))
-        case .flush: .large(LargeChange(.flush(database: try reader.position())))
+        case .flush: .large(LargeChange(.flush(database: try reader.readPosition())))
         case .expire: .expire(key)
         case .persist: .setExpiry(key, nil)
         case .setExpiry: .setExpiry(key, WallTime(milliseconds: try reader.signed()))
@@ -136,15 +136,16 @@ extension Mutation {
         case .removeField: .removeField(key, field: try reader.string())
         case .addMember: .addMember(key, try reader.string())
         case .removeMember: .removeMember(key, try reader.string())
-        case .setScore: .setScore(key, member: try reader.string(), try reader.score())
-        case .addToScore: .addToScore(key, member: try reader.string(), try reader.score())
+        case .setScore: .setScore(key, member: try reader.string(), try reader.readScore())
+        case .addToScore: .addToScore(key, member: try reader.string(), try reader.readScore())
         case .removeScored: .removeScored(key, member: try reader.string())
         case .setEntry, .setGroupRecord: .setEntry(key, id: try reader.string(), try reader.string())
         case .removeEntry, .removeGroupRecord: .removeEntry(key, id: try reader.string())
         case .insertElements:
-            .insertElements(key, index: try reader.position(), try reader.strings())
-        case .setElement: .setElement(key, index: try reader.position(), try reader.string())
-        case .removeElements: .removeElements(key, index: try reader.position(), count: try reader.position())
+            .insertElements(key, index: try reader.readPosition(), try reader.readStrings())
+        case .setElement: .setElement(key, index: try reader.readPosition(), try reader.string())
+        case .removeElements:
+            .removeElements(key, index: try reader.readPosition(), count: try reader.readPosition())
         }
     }
 
@@ -155,7 +156,7 @@ extension Mutation {
         return out.bytes
     }
 
-    static func all(from reader: inout CompactReader) throws(CompactError) -> [Mutation] {
+    static func decodeAll(from reader: inout CompactReader) throws(CompactError) -> [Mutation] {
         var mutations: [Mutation] = []
         var last: ByteString?
         while reader.remaining > 0 { mutations.append(try Mutation(from: &reader, after: &last)) }
@@ -164,15 +165,17 @@ extension Mutation {
 }
 
 extension CompactReader {
-    fileprivate mutating func score() throws(CompactError) -> Double { Double(bitPattern: try fixed()) }
+    fileprivate mutating func readScore() throws(CompactError) -> Double {
+        Double(bitPattern: try fixedUInt64())
+    }
 
-    fileprivate mutating func position() throws(CompactError) -> Int {
+    fileprivate mutating func readPosition() throws(CompactError) -> Int {
         let position = try unsigned()
         guard position <= UInt64(Int32.max) else { throw .tooLarge(what: "place", count: position) }
         return Int(position)
     }
 
-    mutating func strings() throws(CompactError) -> [ByteString] {
+    mutating func readStrings() throws(CompactError) -> [ByteString] {
         var strings: [ByteString] = []
         for _ in 0..<(try count(of: "strings")) { strings.append(try string()) }
         return strings

@@ -50,8 +50,8 @@ package enum Mutation: Hashable, Sendable {
     case addToScore(ByteString, member: ByteString, Double)
     case removeScored(ByteString, member: ByteString)
 
-    // Stream mutations. An ID is sixteen bytes, and an entry is encoded by `StreamWords`. The ID 0-0 holds the stream's last ID.
-    // Names of other lengths hold its consumer groups (`GroupRecord`) and its count of removed entries.
+    // Stream mutations. An ID is sixteen bytes, and an entry is encoded by `StreamEntryCoding`. The ID 0-0 holds the stream's last ID.
+    // Names of other lengths hold its consumer groups (`ConsumerGroupRecord`) and its count of removed entries.
 
     case setEntry(ByteString, id: ByteString, ByteString)
     case removeEntry(ByteString, id: ByteString)

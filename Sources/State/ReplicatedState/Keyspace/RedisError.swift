@@ -24,11 +24,11 @@ struct RedisError: Error {
     static let badDatabase = RedisError("DB index is out of range")
     static let notPositive = RedisError("value is out of range, must be positive")
 
-    static func arity(_ name: String) -> RedisError {
+    static func wrongArgumentCount(_ name: String) -> RedisError {
         RedisError("wrong number of arguments for '\(name)' command")
     }
 
-    static func expireTime(_ name: String) -> RedisError {
+    static func invalidExpireTime(_ name: String) -> RedisError {
         RedisError("invalid expire time in '\(name)' command")
     }
 }

@@ -56,7 +56,7 @@ enum DecimalText {
     // MARK: Scores
 
     /// Formats a score as Redis does: like C's `%.17g`, or as `inf`, `-inf` or `nan`.
-    static func score(_ value: Double) -> [UInt8] {
+    static func formatScore(_ value: Double) -> [UInt8] {
         if value.isNaN { return Array("nan".utf8) }
         if value.isInfinite { return Array((value > 0 ? "inf" : "-inf").utf8) }
         if value == value.rounded(.towardZero), abs(value) < 1e17 {
@@ -67,18 +67,20 @@ enum DecimalText {
             value.isNormal ? value.significandBitPattern | 1 << 52 : value.significandBitPattern
         var digits = ExactDecimal(significand: significand, exponent: exponent)
         digits.round(toSignificant: 17)
-        return digits.general(precision: 17, isNegative: value < 0)
+        return digits.generalNotation(precision: 17, isNegative: value < 0)
     }
 
     /// Parses a score as C's `strtod` does; nil for NaN and on overflow.
     static func double(_ bytes: UnsafeRawBufferPointer) -> Double? {
-        guard let text = spelled(bytes), let value = Double(text), !value.isNaN else { return nil }
-        if value.isInfinite || value == 0 { return isExact(bytes, infinite: value.isInfinite) ? value : nil }
+        guard let text = numericText(bytes), let value = Double(text), !value.isNaN else { return nil }
+        if value.isInfinite || value == 0 {
+            return isLiteralInfinityOrZero(bytes, infinite: value.isInfinite) ? value : nil
+        }
         return value
     }
 
     /// Returns the bytes as text if they could be a number: short, printable ASCII without spaces. `strtod` would skip leading spaces.
-    static func spelled(_ bytes: UnsafeRawBufferPointer) -> Substring? {
+    static func numericText(_ bytes: UnsafeRawBufferPointer) -> Substring? {
         guard let first = bytes.first, bytes.count < 512, first > 32, first != 127,
             bytes.allSatisfy({ $0 > 32 && $0 < 127 })
         else { return nil }
@@ -86,7 +88,7 @@ enum DecimalText {
     }
 
     /// Returns whether the text really denotes infinity or zero, as opposed to a number that overflowed or underflowed.
-    static func isExact(_ bytes: UnsafeRawBufferPointer, infinite: Bool) -> Bool {
+    static func isLiteralInfinityOrZero(_ bytes: UnsafeRawBufferPointer, infinite: Bool) -> Bool {
         if infinite { return bytes.contains { $0 | 32 == UInt8(ascii: "n") } }
         for byte in bytes {
             if byte | 32 == UInt8(ascii: "e") || byte | 32 == UInt8(ascii: "p") { break }
@@ -180,10 +182,10 @@ struct ExactDecimal {
     }
 
     /// Formats the number like `%g`: without trailing zeros, and with an exponent if it is very small or very large.
-    func general(precision: Int, isNegative: Bool) -> [UInt8] {
+    func generalNotation(precision: Int, isNegative: Bool) -> [UInt8] {
         let exponent = point - 1
-        guard exponent < -4 || exponent >= precision else { return fixed(isNegative: isNegative) }
-        var digits = trimmed
+        guard exponent < -4 || exponent >= precision else { return fixedNotation(isNegative: isNegative) }
+        var digits = digitsWithoutTrailingZeros
         var text: [UInt8] = isNegative ? [UInt8(ascii: "-")] : []
         text.append(48 + digits.removeFirst())
         if !digits.isEmpty { text += [UInt8(ascii: ".")] + digits.map { 48 + $0 } }
@@ -193,8 +195,8 @@ struct ExactDecimal {
     }
 
     /// Formats the number without an exponent and without trailing zeros.
-    func fixed(isNegative: Bool) -> [UInt8] {
-        let digits = trimmed
+    func fixedNotation(isNegative: Bool) -> [UInt8] {
+        let digits = digitsWithoutTrailingZeros
         var text: [UInt8] = isNegative && digits != [0] ? [UInt8(ascii: "-")] : []
         if point <= 0 { text.append(48) }
         for index in 0..<max(point, 0) { text.append(48 + (index < digits.count ? digits[index] : 0)) }
@@ -206,7 +208,7 @@ struct ExactDecimal {
         return text
     }
 
-    private var trimmed: [UInt8] {
+    private var digitsWithoutTrailingZeros: [UInt8] {
         var digits = digits
         while digits.count > 1, digits.last == 0 { digits.removeLast() }
         return digits

@@ -6,12 +6,12 @@ extension ExtendedDouble {
     /// Parses a number. Returns nil for leading white space, NaN or a value out of range. Infinities are accepted.
     init?(_ bytes: ByteString) {
         let value: ExtendedDouble? = bytes.withUnsafeBytes { raw in
-            guard let text = DecimalText.spelled(raw), let value = ExtendedDouble.parse(text.lowercased())
+            guard let text = DecimalText.numericText(raw), let value = ExtendedDouble.parse(text.lowercased())
             else {
                 return nil
             }
             guard !value.isFinite || value.significand == 0 else { return value }
-            return DecimalText.isExact(raw, infinite: !value.isFinite) ? value : nil
+            return DecimalText.isLiteralInfinityOrZero(raw, infinite: !value.isFinite) ? value : nil
         }
         guard let value else { return nil }
         self = value
@@ -26,7 +26,7 @@ extension ExtendedDouble {
         let isHexadecimal: Bool = rest.starts(with: "0x".utf8)
         if isHexadecimal { rest.removeFirst(2) }
         let radix: UInt64 = isHexadecimal ? 16 : 10
-        var number = Natural()
+        var number = BigUnsignedInteger()
         var (digits, point): (Int, Int?) = (0, nil)
         while let byte = rest.first {
             if byte == UInt8(ascii: "."), point == nil {
@@ -39,7 +39,9 @@ extension ExtendedDouble {
             }
             rest.removeFirst()
         }
-        guard digits > 0, let power = power(in: rest, after: isHexadecimal ? "p" : "e") else { return nil }
+        guard digits > 0, let power = parseExponent(in: rest, after: isHexadecimal ? "p" : "e") else {
+            return nil
+        }
         let fraction: Int = digits - (point ?? digits)
         guard !isHexadecimal else {
             return number.rounded(exponent: power - 4 * fraction, isNegative: isNegative)
@@ -64,7 +66,7 @@ extension ExtendedDouble {
     }
 
     /// Parses an exponent introduced by `letter`. Returns 0 if `text` is empty, and nil if it is malformed.
-    private static func power(in text: ArraySlice<UInt8>, after letter: Unicode.Scalar) -> Int? {
+    private static func parseExponent(in text: ArraySlice<UInt8>, after letter: Unicode.Scalar) -> Int? {
         guard let first = text.first else { return 0 }
         var rest: ArraySlice<UInt8> = text.dropFirst()
         let isNegative: Bool = takeSign(from: &rest)
@@ -79,7 +81,7 @@ extension ExtendedDouble {
 }
 
 /// An arbitrary-precision unsigned integer.
-private struct Natural {
+private struct BigUnsignedInteger {
     /// The 64-bit limbs, least significant first. The last is never zero.
     private var limbs: [UInt64] = []
     /// Whether a division has left a remainder.
@@ -109,12 +111,14 @@ private struct Natural {
     /// Returns this number × 10^tens, rounded to an `ExtendedDouble`.
     func scaled(tens: Int, isNegative: Bool) -> ExtendedDouble {
         guard !limbs.isEmpty else { return rounded(exponent: 0, isNegative: isNegative) }
-        var number: Natural = self
+        var number: BigUnsignedInteger = self
         // Add low-order limbs for precision: each division removes less than a limb, and more than two limbs must remain.
-        let added: Int = tens < 0 ? -tens / Natural.fivesAtOnce + 3 : 0
+        let added: Int = tens < 0 ? -tens / BigUnsignedInteger.fivesAtOnce + 3 : 0
         number.limbs.insert(contentsOf: repeatElement(0, count: added), at: 0)
-        for left in stride(from: abs(tens), to: 0, by: -Natural.fivesAtOnce) {
-            let fives: UInt64 = (0..<min(left, Natural.fivesAtOnce)).reduce(1) { product, _ in product * 5 }
+        for left in stride(from: abs(tens), to: 0, by: -BigUnsignedInteger.fivesAtOnce) {
+            let fives: UInt64 = (0..<min(left, BigUnsignedInteger.fivesAtOnce)).reduce(1) { product, _ in
+                product * 5
+            }
             if tens < 0 { number.divide(by: fives) } else { number.multiply(by: fives) }
         }
         return number.rounded(exponent: tens - 64 * added, isNegative: isNegative)

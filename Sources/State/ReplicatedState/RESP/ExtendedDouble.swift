@@ -75,6 +75,6 @@ struct ExtendedDouble {
         guard significand != 0 else { return "0" }
         var digits = ExactDecimal(significand: significand, exponent: exponent)
         digits.round(toFraction: 17)
-        return ByteString(digits.fixed(isNegative: isNegative))
+        return ByteString(digits.fixedNotation(isNegative: isNegative))
     }
 }

@@ -20,25 +20,25 @@ package struct RESPWriter {
     mutating func simple(_ text: String) {
         byte(UInt8(ascii: "+"))
         bytes.append(contentsOf: text.utf8)
-        lineEnd()
+        writeCRLF()
     }
 
     /// Writes an error. `text` must begin with its code, such as `ERR`. Line breaks become spaces, because they would end the reply.
     mutating func error(_ text: String) {
         byte(UInt8(ascii: "-"))
         for unit in text.utf8 { byte(unit == 13 || unit == 10 ? 32 : unit) }
-        lineEnd()
+        writeCRLF()
     }
 
     /// Writes an error from bytes that needn't be UTF-8. Line breaks become spaces.
     mutating func error(_ text: ByteString) {
         byte(UInt8(ascii: "-"))
         for unit in text.bytes { byte(unit == 13 || unit == 10 ? 32 : unit) }
-        lineEnd()
+        writeCRLF()
     }
 
-    mutating func integer(_ value: Int) { head(UInt8(ascii: ":"), value) }
-    mutating func integer(_ value: Int64) { head(UInt8(ascii: ":"), Int(value)) }
+    mutating func integer(_ value: Int) { writeHeader(UInt8(ascii: ":"), value) }
+    mutating func integer(_ value: Int64) { writeHeader(UInt8(ascii: ":"), Int(value)) }
 
     mutating func bulk(_ value: ByteString) {
         value.withUnsafeBytes { bulk($0) }
@@ -49,24 +49,24 @@ package struct RESPWriter {
             isTooLong = true
             return
         }
-        head(UInt8(ascii: "$"), value.count)
+        writeHeader(UInt8(ascii: "$"), value.count)
         bytes.append(contentsOf: value)
-        lineEnd()
+        writeCRLF()
     }
 
     mutating func bulk(_ text: String) {
-        head(UInt8(ascii: "$"), text.utf8.count)
+        writeHeader(UInt8(ascii: "$"), text.utf8.count)
         bytes.append(contentsOf: text.utf8)
-        lineEnd()
+        writeCRLF()
     }
 
     mutating func bulk(integer value: Int64) {
-        head(UInt8(ascii: "$"), DecimalText.width(of: value))
-        decimal(Int(value))
-        lineEnd()
+        writeHeader(UInt8(ascii: "$"), DecimalText.width(of: value))
+        writeDecimal(Int(value))
+        writeCRLF()
     }
 
-    mutating func array(_ count: Int) { head(UInt8(ascii: "*"), count) }
+    mutating func array(_ count: Int) { writeHeader(UInt8(ascii: "*"), count) }
 
     mutating func emptyArray() { raw("*0\r\n") }
 
@@ -76,11 +76,15 @@ package struct RESPWriter {
     mutating func nullArray() { if isRESP3 { raw("_\r\n") } else { raw("*-1\r\n") } }
 
     mutating func map(_ count: Int) {
-        if isRESP3 { head(UInt8(ascii: "%"), count) } else { head(UInt8(ascii: "*"), count * 2) }
+        if isRESP3 {
+            writeHeader(UInt8(ascii: "%"), count)
+        } else {
+            writeHeader(UInt8(ascii: "*"), count * 2)
+        }
     }
 
-    mutating func set(_ count: Int) { head(isRESP3 ? UInt8(ascii: "~") : UInt8(ascii: "*"), count) }
-    mutating func push(_ count: Int) { head(isRESP3 ? UInt8(ascii: ">") : UInt8(ascii: "*"), count) }
+    mutating func set(_ count: Int) { writeHeader(isRESP3 ? UInt8(ascii: "~") : UInt8(ascii: "*"), count) }
+    mutating func push(_ count: Int) { writeHeader(isRESP3 ? UInt8(ascii: ">") : UInt8(ascii: "*"), count) }
 
     mutating func boolean(_ value: Bool) {
         if isRESP3 { raw(value ? "#t\r\n" : "#f\r\n") } else { integer(value ? 1 : 0) }
@@ -88,11 +92,11 @@ package struct RESPWriter {
 
     /// Writes a floating-point number: a double in RESP3, a bulk string in RESP2.
     mutating func double(_ value: Double) {
-        let text = DecimalText.score(value)
+        let text = DecimalText.formatScore(value)
         if isRESP3 {
             byte(UInt8(ascii: ","))
             bytes.append(contentsOf: text)
-            lineEnd()
+            writeCRLF()
         } else {
             text.withUnsafeBytes { bulk($0) }
         }
@@ -101,10 +105,10 @@ package struct RESPWriter {
     /// Writes human-readable text: a verbatim string of format `txt` in RESP3, a bulk string in RESP2.
     mutating func verbatim(_ text: [UInt8]) {
         guard isRESP3 else { return text.withUnsafeBytes { bulk($0) } }
-        head(UInt8(ascii: "="), text.count + 4)
+        writeHeader(UInt8(ascii: "="), text.count + 4)
         raw("txt:")
         bytes.append(contentsOf: text)
-        lineEnd()
+        writeCRLF()
     }
 
     // MARK: Low-level output
@@ -118,16 +122,20 @@ package struct RESPWriter {
     private mutating func byte(_ value: UInt8) { bytes.append(value) }
 
     @inline(__always)
-    private mutating func lineEnd() {
+    private mutating func writeCRLF() {
         bytes.append(13)
         bytes.append(10)
     }
 
-    private mutating func head(_ kind: UInt8, _ value: Int) {
+    private mutating func writeHeader(_ kind: UInt8, _ value: Int) {
         byte(kind)
-        if value >= 0, value < 10 { byte(48 &+ UInt8(truncatingIfNeeded: value)) } else { decimal(value) }
-        lineEnd()
+        if value >= 0, value < 10 {
+            byte(48 &+ UInt8(truncatingIfNeeded: value))
+        } else {
+            writeDecimal(value)
+        }
+        writeCRLF()
     }
 
-    private mutating func decimal(_ value: Int) { DecimalText.append(value, to: &bytes) }
+    private mutating func writeDecimal(_ value: Int) { DecimalText.append(value, to: &bytes) }
 }

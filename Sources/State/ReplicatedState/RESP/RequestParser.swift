@@ -11,7 +11,7 @@
 import Primitives
 
 package struct RequestParser {
-    package enum Step: Equatable {
+    package enum ParseResult: Equatable {
         /// All input has been consumed, and more is needed.
         case incomplete
         /// `arguments` holds a complete request. Empty requests (an empty line, `*0`) are skipped.
@@ -76,7 +76,7 @@ package struct RequestParser {
     }
 
     /// Frees the memory that a long pipeline, or a request with many arguments, has left allocated.
-    package mutating func shrink() {
+    package mutating func releaseExcessCapacity() {
         if position == buffer.count, buffer.capacity > 1 << 17 {
             buffer = []
             position = 0
@@ -85,7 +85,7 @@ package struct RequestParser {
         if missing == 0, arguments.capacity > Limits.stateArgumentsKept { arguments = [] }
     }
 
-    package mutating func next() -> Step {
+    package mutating func next() -> ParseResult {
         // Swap the buffer out while parsing, which is safe because the code below doesn't modify it.
         var input: [UInt8] = []
         swap(&input, &buffer)
@@ -113,7 +113,7 @@ package struct RequestParser {
     /// The fast path for a complete length line such as `$16`, with one to four digits and no leading zero, as nearly all are.
     /// Returns nil if the line needs the general parser.
     @inline(__always)
-    private static func shortNumber(
+    private static func parseShortLength(
         _ bytes: UnsafeRawBufferPointer, at start: Int
     ) -> (number: Int, end: Int)? {
         let limit = min(bytes.count &- 1, start &+ 6)
@@ -130,8 +130,8 @@ package struct RequestParser {
         return (number, index &+ 2)
     }
 
-    private mutating func readCount(_ bytes: UnsafeRawBufferPointer) -> Step? {
-        if let (count, end) = RequestParser.shortNumber(bytes, at: position),
+    private mutating func readCount(_ bytes: UnsafeRawBufferPointer) -> ParseResult? {
+        if let (count, end) = RequestParser.parseShortLength(bytes, at: position),
             count <= 10 || !isUnauthenticated
         {
             position = end
@@ -139,8 +139,8 @@ package struct RequestParser {
             missing = count
             return nil
         }
-        guard let line = lineEnd(bytes) else {
-            return tooLong(bytes) ? .violation("too big mbulk count string") : .incomplete
+        guard let line = findLineEnd(bytes) else {
+            return isLineTooLong(bytes) ? .violation("too big mbulk count string") : .incomplete
         }
         let text = UnsafeRawBufferPointer(rebasing: bytes[(position + 1)..<line])
         guard let count = DecimalText.integer(text), count <= argumentsMaximum else {
@@ -153,7 +153,7 @@ package struct RequestParser {
         return nil
     }
 
-    private mutating func readArguments(_ bytes: UnsafeRawBufferPointer) -> Step? {
+    private mutating func readArguments(_ bytes: UnsafeRawBufferPointer) -> ParseResult? {
         if length < 0 { readShortArguments(bytes) }
         while missing > 0 {
             if length < 0, let step = readLength(bytes) { return step }
@@ -169,7 +169,7 @@ package struct RequestParser {
             } else {
                 guard bytes.count - position >= length + 2 else { return .incomplete }
                 let argument = UnsafeRawBufferPointer(rebasing: bytes[position..<(position + length)])
-                arguments.append(arguments.isEmpty ? firstWord(argument) : ByteString(argument))
+                arguments.append(arguments.isEmpty ? cachedCommandName(argument) : ByteString(argument))
                 position += length + 2
                 looked = position
             }
@@ -185,12 +185,12 @@ package struct RequestParser {
         var left = missing
         var total = requestBytes
         while left > 0, start < bytes.count, bytes[start] == UInt8(ascii: "$"),
-            let (count, begin) = RequestParser.shortNumber(bytes, at: start),
+            let (count, begin) = RequestParser.parseShortLength(bytes, at: start),
             begin &+ count &+ 2 <= bytes.count, count <= bulkBytesMaximum,
             total &+ count <= requestBytesMaximum
         {
             let argument = UnsafeRawBufferPointer(rebasing: bytes[begin..<(begin &+ count)])
-            arguments.append(arguments.isEmpty ? firstWord(argument) : ByteString(argument))
+            arguments.append(arguments.isEmpty ? cachedCommandName(argument) : ByteString(argument))
             total &+= count
             start = begin &+ count &+ 2
             left &-= 1
@@ -202,7 +202,7 @@ package struct RequestParser {
         requestBytes = total
     }
 
-    private mutating func firstWord(_ argument: UnsafeRawBufferPointer) -> ByteString {
+    private mutating func cachedCommandName(_ argument: UnsafeRawBufferPointer) -> ByteString {
         if word.equals(argument) { return word }
         let found = ByteString(argument)
         // Cache only words short enough to be a command name.
@@ -210,9 +210,9 @@ package struct RequestParser {
         return found
     }
 
-    private mutating func readLength(_ bytes: UnsafeRawBufferPointer) -> Step? {
-        guard let line = lineEnd(bytes) else {
-            return tooLong(bytes) ? .violation("too big bulk count string") : .incomplete
+    private mutating func readLength(_ bytes: UnsafeRawBufferPointer) -> ParseResult? {
+        guard let line = findLineEnd(bytes) else {
+            return isLineTooLong(bytes) ? .violation("too big bulk count string") : .incomplete
         }
         guard bytes[position] == UInt8(ascii: "$") else {
             return .violation("expected '$', got '\(Character(Unicode.Scalar(bytes[position])))'")
@@ -234,20 +234,20 @@ package struct RequestParser {
     }
 
     /// Returns the offset of the CR that ends the line at `position`, or nil until the byte after it has arrived too.
-    private mutating func lineEnd(_ bytes: UnsafeRawBufferPointer) -> Int? {
+    private mutating func findLineEnd(_ bytes: UnsafeRawBufferPointer) -> Int? {
         var index = max(looked, position)
         while index < bytes.count, bytes[index] != 13 { index += 1 }
         looked = index
         return index + 1 < bytes.count ? index : nil
     }
 
-    private func tooLong(_ bytes: UnsafeRawBufferPointer) -> Bool {
+    private func isLineTooLong(_ bytes: UnsafeRawBufferPointer) -> Bool {
         looked == bytes.count && bytes.count - position > Limits.stateInlineBytesMaximum
     }
 
     // MARK: Inline commands
 
-    private mutating func readLine(_ bytes: UnsafeRawBufferPointer) -> Step? {
+    private mutating func readLine(_ bytes: UnsafeRawBufferPointer) -> ParseResult? {
         var index = max(looked, position)
         while index < bytes.count, bytes[index] != 10 { index += 1 }
         looked = index
@@ -277,12 +277,12 @@ enum InlineWords {
             while index < line.count, isSpace(line[index]) { index += 1 }
             // A zero byte ends the line, as in C.
             guard index < line.count, line[index] != 0 else { return words }
-            guard let word = word(line, &index) else { return nil }
+            guard let word = readWord(line, &index) else { return nil }
             words.append(ByteString(word))
         }
     }
 
-    private static func word(_ line: UnsafeRawBufferPointer, _ index: inout Int) -> [UInt8]? {
+    private static func readWord(_ line: UnsafeRawBufferPointer, _ index: inout Int) -> [UInt8]? {
         var word: [UInt8] = []
         while index < line.count, line[index] != 0, !isSpace(line[index]) {
             let byte = line[index]
@@ -291,7 +291,7 @@ enum InlineWords {
                 word.append(byte)
                 continue
             }
-            guard quoted(line, &index, by: byte, into: &word) else { return nil }
+            guard readQuoted(line, &index, by: byte, into: &word) else { return nil }
             // A closing quote must be followed by a space or by the end of the line.
             return index == line.count || isSpace(line[index]) || line[index] == 0 ? word : nil
         }
@@ -299,7 +299,7 @@ enum InlineWords {
     }
 
     /// Appends the text up to the closing quote to `word`. Returns false if the quote isn't closed.
-    private static func quoted(
+    private static func readQuoted(
         _ line: UnsafeRawBufferPointer, _ index: inout Int, by quote: UInt8, into word: inout [UInt8]
     ) -> Bool {
         while index < line.count, line[index] != 0 {
@@ -318,16 +318,16 @@ enum InlineWords {
                     word.append(byte)
                 }
             } else {
-                word.append(escaped(line, &index))
+                word.append(readEscape(line, &index))
             }
         }
         return false
     }
 
-    private static func escaped(_ line: UnsafeRawBufferPointer, _ index: inout Int) -> UInt8 {
+    private static func readEscape(_ line: UnsafeRawBufferPointer, _ index: inout Int) -> UInt8 {
         let byte = line[index]
-        if byte == UInt8(ascii: "x"), index + 2 < line.count, let high = digit(line[index + 1]),
-            let low = digit(line[index + 2])
+        if byte == UInt8(ascii: "x"), index + 2 < line.count, let high = hexDigitValue(line[index + 1]),
+            let low = hexDigitValue(line[index + 2])
         {
             index += 3
             return high << 4 | low
@@ -343,7 +343,7 @@ enum InlineWords {
         }
     }
 
-    private static func digit(_ byte: UInt8) -> UInt8? {
+    private static func hexDigitValue(_ byte: UInt8) -> UInt8? {
         switch byte {
         case 48...57: byte - 48
         case 65...70: byte - 55

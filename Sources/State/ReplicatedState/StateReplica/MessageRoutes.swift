@@ -18,16 +18,16 @@ struct MessageRoutes: Sendable {
     /// The peers to which this replica has announced its host.
     private var told: Set<InstanceID> = []
 
-    func knows(_ peer: InstanceID) -> Bool { hosts[peer] != nil }
+    func knowsHost(_ peer: InstanceID) -> Bool { hosts[peer] != nil }
 
-    mutating func forget(_ peer: InstanceID) {
+    mutating func removePeer(_ peer: InstanceID) {
         hosts[peer] = nil
         told.remove(peer)
     }
 
     /// Sets the recipients of the next message. `route` lists host names separated by spaces, this host's first. If there are no
     /// others, the message goes to all.
-    mutating func follow(_ route: [UInt8]) {
+    mutating func setNextRoute(_ route: [UInt8]) {
         let names: [ArraySlice<UInt8>] = route.split(separator: UInt8(ascii: " "))
         if names.first != own { told = [] }
         own = names.first
@@ -35,12 +35,12 @@ struct MessageRoutes: Sendable {
     }
 
     /// Records a peer's host. A newly started peer may have missed this replica's announcement, so it is sent again.
-    mutating func hear(host: [UInt8], of peer: InstanceID) {
+    mutating func record(host: [UInt8], of peer: InstanceID) {
         if hosts.updateValue(host[...], forKey: peer) == nil { told.remove(peer) }
     }
 
     /// Returns this replica's host and the peers to which it must now be announced, and marks those peers as informed.
-    mutating func takeIntroductions(among peers: [InstanceID]) -> (host: [UInt8], peers: [InstanceID]) {
+    mutating func takeHostAnnouncements(among peers: [InstanceID]) -> (host: [UInt8], peers: [InstanceID]) {
         guard let own, told.count != peers.count else { return ([], []) }
         defer { told = Set(peers) }
         return (Array(own), peers.filter { !told.contains($0) })

@@ -13,7 +13,7 @@ package protocol SharedState: SendableMetatype {
 
     mutating func open(at now: Now, effects: inout [StateReplica.Effect])
     /// Prepares for shutdown. The process will exit soon, but keeps running for a moment.
-    mutating func leave(at now: Now, effects: inout [StateReplica.Effect])
+    mutating func beginShutdown(at now: Now, effects: inout [StateReplica.Effect])
     mutating func close(at now: Now, effects: inout [StateReplica.Effect])
     mutating func handle(_ outcome: DiskOutcome, at now: Now, effects: inout [StateReplica.Effect])
     mutating func endTurn(at now: Now, effects: inout [StateReplica.Effect])
@@ -23,19 +23,19 @@ package protocol SharedState: SendableMetatype {
 
     // MARK: Clients
 
-    mutating func use(_ engine: any ScriptEngine)
+    mutating func setScriptEngine(_ engine: any ScriptEngine)
     /// Sets a callback that receives the keepalive to send while a call into this replica takes long, or nil if none is needed.
-    mutating func leavePulses(with give: @escaping (GroupKeepalive?) -> Void)
-    mutating func accepted(from address: String, to local: String, at now: Now) -> ClientID?
-    mutating func received(_ bytes: UnsafeRawBufferPointer, from client: ClientID, at now: Now)
-    mutating func closed(_ client: ClientID, at now: Now)
-    mutating func paused(_ client: ClientID, _ isPaused: Bool)
+    mutating func registerKeepalive(with give: @escaping (GroupKeepalive?) -> Void)
+    mutating func acceptClient(from address: String, to local: String, at now: Now) -> ClientID?
+    mutating func receive(_ bytes: UnsafeRawBufferPointer, from client: ClientID, at now: Now)
+    mutating func handleClientClosed(_ client: ClientID, at now: Now)
+    mutating func setClientPaused(_ client: ClientID, _ isPaused: Bool)
     mutating func wantsInput(from client: ClientID) -> Bool
     mutating func takeOutput(_ visit: (ClientID, UnsafeRawBufferPointer, _ closes: Bool) -> Void)
-    var answersAwaitDisk: Bool { mutating get }
-    var wantsOutcomes: Bool { mutating get }
+    var repliesAwaitDiskSync: Bool { mutating get }
+    var needsDiskOutcomesNow: Bool { mutating get }
     /// The disk sync duration below which syncs should run on the replica's own thread, because running meanwhile would gain nothing.
-    var syncTimeout: MonotonicTime.Duration { mutating get }
+    var inlineSyncThreshold: MonotonicTime.Duration { mutating get }
 
     // MARK: Replicas
 
@@ -43,23 +43,23 @@ package protocol SharedState: SendableMetatype {
     var role: String? { get }
     mutating func replicaUp(_ peer: InstanceID, at now: Now, effects: inout [StateReplica.Effect])
     mutating func replicaDown(_ peer: InstanceID, at now: Now, effects: inout [StateReplica.Effect])
-    mutating func received(
+    mutating func receive(
         _ message: [UInt8], from peer: InstanceID, at now: Now, effects: inout [StateReplica.Effect])
     /// Delivers a message that another workload has published to the local clients.
-    mutating func hear(_ text: ByteString, on channel: ByteString)
+    mutating func deliverPublished(_ text: ByteString, on channel: ByteString)
 }
 
 extension StateReplica: SharedState {
     package var role: String? { nil }
-    package mutating func hear(_ text: ByteString, on channel: ByteString) {
+    package mutating func deliverPublished(_ text: ByteString, on channel: ByteString) {
         if isServing { server.publish(text, to: channel) }
     }
 
     /// Does nothing. No peer waits for an eventually consistent replica, so it needs no keepalive.
-    package mutating func leavePulses(with give: @escaping (GroupKeepalive?) -> Void) {}
+    package mutating func registerKeepalive(with give: @escaping (GroupKeepalive?) -> Void) {}
     package mutating func nextDeadline(at now: Now) -> MonotonicTime? { nextDeadline() }
-    package var syncTimeout: MonotonicTime.Duration {
-        mutating get { answersAwaitDisk ? Limits.stateSyncTimeout : .milliseconds(0) }
+    package var inlineSyncThreshold: MonotonicTime.Duration {
+        mutating get { repliesAwaitDiskSync ? Limits.stateSyncTimeout : .milliseconds(0) }
     }
 }
 
@@ -67,12 +67,14 @@ extension StrongReplica: SharedState {
     package var role: String? {
         guard isServing, let core, core.leader != nil else { return "waiting" }
         if core.isLeader { return "leader" }
-        return position < core.commitIndex
+        return appliedIndex < core.commitIndex
             ? "waiting" : core.members.isVoter(core.id) ? "follower" : "learner"
     }
-    package mutating func leavePulses(with give: @escaping (GroupKeepalive?) -> Void) { pulseGiven = give }
+    package mutating func registerKeepalive(with give: @escaping (GroupKeepalive?) -> Void) {
+        pulseGiven = give
+    }
     /// A leader gets a shorter threshold, because it can make progress without its own disk once the followers have its entries.
-    package var syncTimeout: MonotonicTime.Duration {
+    package var inlineSyncThreshold: MonotonicTime.Duration {
         mutating get {
             guard isServing else { return .milliseconds(0) }
             return core?.isLeader == true ? Limits.groupLeaderSyncTimeout : Limits.stateSyncTimeout

@@ -19,7 +19,7 @@ extension StateContents {
         as name: [UInt8], at now: Now, seed: UInt64
     ) throws(StateUnreadable) -> StateContents {
         let hash = SeededHash(k0: seed, k1: ~seed)
-        let shown = try store(ReplicaID(naming: name, epoch: 0), hash, at: now).shown()
+        let shown = try recoveredStore(ReplicaID(naming: name, epoch: 0), hash, at: now).visibleContents()
         return StateContents(showing: shown, group: group, as: name, at: now, seed: seed)
     }
 
@@ -35,11 +35,11 @@ extension StateContents {
         let then = Now(monotonic: now.monotonic, wall: WallTime(milliseconds: 1))
         var left = shown[...]
         while !left.isEmpty {
-            let part = left.prefix(left.countForDelta)
+            let part = left.prefix(left.countFittingOneDelta)
             left = left.dropFirst(part.count)
             if store.commit(part, at: then) { result.append(store.committed, StateReplica.RecordType.delta) }
         }
-        if store.announce(at: now) != nil { result.append(store.committed, StateReplica.RecordType.delta) }
+        if store.writeNoOp(at: now) != nil { result.append(store.committed, StateReplica.RecordType.delta) }
         self = result
     }
 
@@ -48,7 +48,7 @@ extension StateContents {
     }
 
     /// Returns the store that a starting replica would recover from these contents.
-    func store(
+    func recoveredStore(
         _ replica: ReplicaID, _ hash: SeededHash, at now: Now
     ) throws(StateUnreadable) -> ReplicatedStore {
         var store = ReplicatedStore(replica: replica, hash: hash)

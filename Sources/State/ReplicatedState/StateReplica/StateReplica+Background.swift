@@ -15,8 +15,8 @@
 import Primitives
 
 /// An eventually consistent replica's bookkeeping for background jobs.
-struct ReplicaBackground {
-    enum Join {
+struct ReplicaJobState {
+    enum MergeStage {
         case decoding(DecodingJob)
         case joining
         /// The merge is being applied in parts. The value holds the mutations that the keyspace doesn't have yet.
@@ -25,7 +25,7 @@ struct ReplicaBackground {
 
     /// The job that currently holds the store. Meanwhile the replica's own `store` has no keys, and must not be changed.
     var job: StoreJob?
-    var join: Join?
+    var join: MergeStage?
     /// The gossip inputs that arrived while the store was busy, and their total size.
     var inbox: [StateGossip.Input] = []
     var inboxBytes = 0
@@ -122,26 +122,26 @@ extension StateReplica {
     package mutating func takeJobs() -> [BackgroundJob] { server.keyspace.large.takeJobs() }
 
     /// Whether background work is in progress, so that the keyspace and the store may differ.
-    package var isWorking: Bool {
+    package var hasBackgroundWork: Bool {
         background.job != nil || background.join != nil || background.records != nil
     }
 
     // MARK: Event loop turns
 
     /// Collects the results of finished jobs, and resumes the work that waited for them.
-    mutating func continueWork(at now: Now) {
+    mutating func continueBackgroundWork(at now: Now) {
         guard server.keyspace.large.isEnabled else { return }
         let wasLent = background.job != nil
-        if let job = background.job, job.isDone { takeBack(from: job, at: now) }
+        if let job = background.job, job.isDone { reclaimStore(from: job, at: now) }
         if let last = background.records?.last, durable >= last || server.writeRefusal != nil {
             background.records = nil
         }
         guard background.job == nil else { return server.finishJob(now: now) }
         if background.records == nil {
             // Commit local changes first, because they must be in the store before a remote delta is merged.
-            if commitSoon(at: now) {
+            if commitOrStartJob(at: now) {
                 background.isCatchingUp = wasLent
-                return lockWriters()
+                return updateClientHolds()
             }
             background.answered = .max
             continueJoin(at: now)
@@ -152,12 +152,12 @@ extension StateReplica {
             if case .message(_, let bytes) = input { background.inboxBytes -= bytes.count }
             handle(input, at: now)
         }
-        if !isWorking { gossipDeadline(at: now) }
-        if background.job == nil, background.records == nil, !isJoining { unlock() }
-        lockWriters()
+        if !hasBackgroundWork { runGossipRoundIfDue(at: now) }
+        if background.job == nil, background.records == nil, !isJoining { releaseStoreLock() }
+        updateClientHolds()
         if server.keyspace.large.holdsWriters, !mustWritersWait {
             server.keyspace.large.holdsWriters = false
-            server.admitLockedOut()
+            server.retryLockedRequests()
         }
         server.finishJob(now: now)
     }
@@ -174,26 +174,26 @@ extension StateReplica {
         background.isCatchingUp || background.isDraining || background.records != nil
     }
 
-    private mutating func unlock() {
+    private mutating func releaseStoreLock() {
         guard let lock = server.keyspace.large.storeLock.take() else { return }
-        server.keyspace.large.free(lock)
-        server.admitLockedOut()
+        server.keyspace.large.freeInBackground(lock)
+        server.retryLockedRequests()
     }
 
     /// Updates which clients must wait and which may be answered. This runs no requests, because it is also called after a turn's
     /// commit.
-    mutating func lockWriters() {
-        if !isBehind { background.isDraining = false }
+    mutating func updateClientHolds() {
+        if !isDiskBacklogged { background.isDraining = false }
         if mustWritersWait { server.keyspace.large.holdsWriters = true }
         server.committed = background.answered
         server.isHeld =
-            isBehind && !background.isDraining
-            || isWorking && server.keyspace.mutationBytes > Limits.replicatedTurnBytesMaximum
+            isDiskBacklogged && !background.isDraining
+            || hasBackgroundWork && server.keyspace.mutationBytes > Limits.replicatedTurnBytesMaximum
 
     }
 
     /// Whether background work can make progress, so that the next turn should run immediately.
-    var hasWork: Bool {
+    var hasReadyBackgroundWork: Bool {
         guard background.job == nil, background.records == nil else { return false }
         if server.keyspace.large.holdsWriters, !mustWritersWait { return true }
         return switch background.join {
@@ -211,7 +211,7 @@ extension StateReplica {
     }
 
     /// Commits the recorded mutations, in a background job if they are large. Returns true if a job now holds the store.
-    mutating func commitSoon(at now: Now) -> Bool {
+    mutating func commitOrStartJob(at now: Now) -> Bool {
         guard background.job == nil else { return true }
         // Under `fsync: always`, start a job only if no other work is using the store lock or `background.records`.
         guard isCommitLarge, background.records == nil, background.join == nil || settings.fsync != .always
@@ -228,24 +228,24 @@ extension StateReplica {
             server.keyspace.large.storeLock = lock
             for id in server.listed { server.clients[id]?.seen = server.keyspace.large.batch }
         }
-        lend(for: .commit(mutations), at: now)
+        handStoreToJob(for: .commit(mutations), at: now)
         server.keyspace.large.batch += 1
         return true
     }
 
-    private mutating func lend(for work: StoreJob.Work, at now: Now) {
+    private mutating func handStoreToJob(for work: StoreJob.Work, at now: Now) {
         let job = StoreJob(work, store, gossip, partSize: partSize, at: now)
         store.entries.removeAll()
         store.log = DeltaLog()
         store.open = nil
-        store.unsettled = Unsettled()
+        store.unsettled = GarbageCollectionQueue()
         background.job = job
         background.answered = server.keyspace.large.batch - 1
         if settings.fsync == .always { background.records = (lastRecord, nil) }
         server.keyspace.large.jobs.append(job)
     }
 
-    mutating func takeBack(from job: StoreJob, at now: Now) {
+    mutating func reclaimStore(from job: StoreJob, at now: Now) {
         swap(&store, &job.store)
         swap(&gossip, &job.gossip)
         background.job = nil
@@ -254,14 +254,14 @@ extension StateReplica {
         var checksums = job.checksums[...]
         for effect in job.effects {
             guard case .joined(let delta) = effect else {
-                carryOut([effect], at: now)
+                handleGossipEffects([effect], at: now)
                 continue
             }
-            keep(delta, checksum: checksums.popFirst())
+            persistDelta(delta, checksum: checksums.popFirst())
         }
         background.records?.last = lastRecord
         if case .joining? = background.join { background.join = .applying(job.mutations[...]) }
-        server.keyspace.large.free(job)
+        server.keyspace.large.freeInBackground(job)
     }
 
     // MARK: Merging changes from other replicas
@@ -272,10 +272,10 @@ extension StateReplica {
         !background.inbox.isEmpty && mayJoin
     }
 
-    private var mayJoin: Bool { !isWorking && server.background.command == nil && !isCommitLarge }
+    private var mayJoin: Bool { !hasBackgroundWork && server.background.command == nil && !isCommitLarge }
 
     /// Handles a gossip input now, or queues it until the store is free.
-    mutating func hear(_ input: StateGossip.Input, at now: Now) {
+    mutating func handleOrQueueGossip(_ input: StateGossip.Input, at now: Now) {
         if background.inbox.isEmpty, mayJoin { return handle(input, at: now) }
         if case .message(_, let bytes) = input {
             // Drop the message, as if it were lost.
@@ -301,7 +301,7 @@ extension StateReplica {
             server.keyspace.large.storeLock = store.early.count > 0 ? KeyLock(keys: nil) : job.lock
             job.lock = KeyLock()
             background.join = .joining
-            lend(for: .join(job), at: now)
+            handStoreToJob(for: .join(job), at: now)
         case .applying(var rest)?:
             var part = [Mutation]()
             var elements = 0
@@ -316,10 +316,10 @@ extension StateReplica {
             server.keyspace.large.storeLock?.holdsReads = true
             background.join = rest.isEmpty ? nil : .applying(rest)
             if rest.isEmpty {
-                server.keyspace.large.free((rest, server.keyspace.large.storeLock.take()))
+                server.keyspace.large.freeInBackground((rest, server.keyspace.large.storeLock.take()))
             }
             server.apply(part: part, isLast: rest.isEmpty, now: now)
-            if rest.isEmpty { server.admitLockedOut() }
+            if rest.isEmpty { server.retryLockedRequests() }
         default: break
         }
     }

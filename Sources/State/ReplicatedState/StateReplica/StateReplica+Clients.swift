@@ -4,11 +4,11 @@ import Primitives
 
 extension StateReplica {
     /// Registers a new client connection. Returns nil if the connection limit is reached.
-    package mutating func accepted(from address: String, to local: String, at now: Now) -> ClientID? {
+    package mutating func acceptClient(from address: String, to local: String, at now: Now) -> ClientID? {
         server.open(address: address, localAddress: local, now: now)
     }
 
-    package mutating func received(
+    package mutating func receive(
         _ bytes: UnsafeRawBufferPointer, from client: ClientID, at now: Now
     ) {
         // Ignore input after this replica has announced its shutdown, because the other replicas wouldn't receive the changes.
@@ -17,10 +17,10 @@ extension StateReplica {
         if isServing, background.job == nil { StateReplica.absorb(&server.keyspace, into: &store, at: now) }
     }
 
-    /// Moves the leading mutations that set plain strings into this turn's delta early; see `ReplicatedStore.absorb`.
+    /// Moves the leading mutations that set plain strings into this turn's delta early; see `ReplicatedStore.stagePlainStrings`.
     private static func absorb(_ keyspace: inout Keyspace, into store: inout ReplicatedStore, at now: Now) {
         let count = keyspace.mutations.count
-        store.absorb(&keyspace.mutations, likelyAt: keyspace.mutationPositions, at: now)
+        store.stagePlainStrings(&keyspace.mutations, likelyAt: keyspace.mutationPositions, at: now)
         keyspace.mutationPositions.removeAll(keepingCapacity: true)
         if keyspace.mutations.isEmpty {
             keyspace.mutationBytes = 0
@@ -29,17 +29,21 @@ extension StateReplica {
         }
     }
 
-    package mutating func closed(_ client: ClientID, at now: Now) { server.close(client, now: now) }
+    package mutating func handleClientClosed(_ client: ClientID, at now: Now) {
+        server.close(client, now: now)
+    }
 
     /// Records that the client has stopped reading its replies, or has resumed.
-    package mutating func paused(_ client: ClientID, _ isPaused: Bool) { server.setPaused(client, isPaused) }
+    package mutating func setClientPaused(_ client: ClientID, _ isPaused: Bool) {
+        server.setPaused(client, isPaused)
+    }
 
     /// Returns whether to read from the client. The method is `mutating` only to avoid copying the whole replica for the call.
     package mutating func wantsInput(from client: ClientID) -> Bool { server.wantsInput(client) }
 
     /// Whether all answers, including future ones, wait for a running sync. New requests can then be read in one batch after it,
     /// since their answers couldn't leave any sooner.
-    package var answersAwaitDisk: Bool {
+    package var repliesAwaitDiskSync: Bool {
         mutating get {
             guard settings.fsync == .always, isServing, mergeKeeping == .kept, server.writeRefusal == nil,
                 let next = held.first
@@ -49,12 +53,12 @@ extension StateReplica {
     }
 
     /// Whether the outcome of a disk job must be handled immediately, rather than in the next turn.
-    package var wantsOutcomes: Bool {
-        mutating get { !isServing || log.wantsOutcomes }
+    package var needsDiskOutcomesNow: Bool {
+        mutating get { !isServing || log.needsOutcomesNow }
     }
 
     /// Sets the engine that runs the scripts of EVAL and related commands.
-    package mutating func use(_ engine: any ScriptEngine) {
+    package mutating func setScriptEngine(_ engine: any ScriptEngine) {
         hooks.scriptEngine = engine
         server.setHooks(hooks)
     }
@@ -65,7 +69,7 @@ extension StateReplica {
 
 /// A replica's statistics for INFO and WAIT. They are copied each turn, because a command runs inside the server and can't access
 /// the replica.
-final class ReplicaFacts {
+final class ReplicaStatistics {
     /// The highest counter that the store has seen from each known replica.
     var seen: [UInt64] = []
     var names: [ReplicaID] = []
@@ -94,7 +98,7 @@ final class ReplicaFacts {
 }
 
 extension StateReplica {
-    static func hooks(_ facts: ReplicaFacts, _ published: PublishedMessages) -> StateHooks {
+    static func hooks(_ facts: ReplicaStatistics, _ published: PublishedMessages) -> StateHooks {
         var hooks = StateHooks()
         hooks.sections = [
             (name: "crdt", heading: "CRDT", fields: { facts.crdtFields }),
@@ -104,17 +108,17 @@ extension StateReplica {
         hooks.beginSnapshot = { facts.wantsSnapshot = true }
         hooks.lastSnapshot = { facts.lastSnapshot }
         hooks.replicas = { facts.replicas }
-        hooks.forget = { facts.forget($0) }
+        hooks.forget = { facts.scheduleReplicaRemoval($0) }
         hooks.published = { published.messages.append(($0, $1)) }
         return hooks
     }
 
     /// Updates the number of replicas that WAIT reports, after a peer has reported its progress.
-    mutating func noteAcknowledgements() {
-        facts.acknowledged = gossip.acknowledgements(of: store.version[store.replica], store: store)
+    mutating func updateAcknowledgedCount() {
+        facts.acknowledged = gossip.acknowledgementCount(of: store.version[store.replica], store: store)
     }
 
-    mutating func noteFacts() {
+    mutating func refreshStatistics() {
         facts.seen = store.seen
         facts.names = store.replicas.names
         facts.peers = gossip.peerIDs.count
@@ -123,13 +127,13 @@ extension StateReplica {
         facts.log = log.status
         if background.job == nil {
             server.replicationBytes = store.footprint
-            server.queuedBytes = store.log.weight + store.early.byteCount + log.unwrittenBytes
+            server.queuedBytes = store.log.approximateMemorySize + store.early.byteCount + log.unwrittenBytes
         }
-        noteClocks()
+        updateClockSkewReport()
     }
 }
 
-extension ReplicaFacts {
+extension ReplicaStatistics {
     fileprivate var crdtFields: [(String, String)] {
         [
             ("crdt_replica", replica),

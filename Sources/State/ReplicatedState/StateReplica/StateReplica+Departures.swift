@@ -7,9 +7,9 @@ import Primitives
 
 extension StateReplica {
     /// Applies this turn's CRDT.FORGET commands to the store, and writes newly removed replicas to the log.
-    mutating func keepDepartures() {
-        for hash in facts.leaving { store.leave(hash) }
-        if !facts.leaving.isEmpty { noteReplicas() }
+    mutating func persistDepartures() {
+        for hash in facts.leaving { store.removeReplica(hash) }
+        if !facts.leaving.isEmpty { refreshReplicaList() }
         facts.leaving.removeAll()
         guard store.removed != keptDepartures else { return }
         for hash in store.removed.subtracting(keptDepartures).sorted() {
@@ -24,40 +24,42 @@ extension StateReplica {
 
     /// Replays a departure from the log. If the log has nothing else of that replica, there is nothing to forget.
     mutating func recoverDeparture(_ payload: [UInt8]) {
-        store.leave(payload.reduce(0) { $0 << 8 | UInt64($1) })
+        store.removeReplica(payload.reduce(0) { $0 << 8 | UInt64($1) })
     }
 
     // MARK: Announcing a clean shutdown
 
     /// Begins a clean shutdown, because the workload's program has exited and this process will exit soon.
-    package mutating func leave(at now: Now, effects: inout [Effect]) {
+    package mutating func beginShutdown(at now: Now, effects: inout [Effect]) {
         guard isServing, !gossip.peers.isEmpty else { return effects.append(.leads(false)) }
         isLeaving = true
     }
 
     /// Once the last client has disconnected during shutdown, announces this epoch's last change to the peers and stops accepting
     /// writes.
-    mutating func bidFarewell(at now: Now) {
+    mutating func finishShutdownIfIdle(at now: Now) {
         guard isLeaving, isServing, server.clients.isEmpty else { return }
         commit(at: now)
-        keepDepartures()
-        sayFarewell(at: now)
+        persistDepartures()
+        announceShutdown(at: now)
         phase = .left
         effects.append(.leads(false))
     }
 
-    mutating func sayFarewell(at now: Now) {
-        if !gossip.peers.isEmpty, let delta = store.conclude(at: now) {
-            keep(delta.encoded())
-            gossip(.committed, at: now)
+    mutating func announceShutdown(at now: Now) {
+        if !gossip.peers.isEmpty, let delta = store.writeFinalChange(at: now) {
+            persistDelta(delta.encoded())
+            runGossip(.committed, at: now)
         }
         let own = (name: store.replica, counter: store.counter(of: store.replica))
-        for peer in gossip.peerIDs { tell(peer, [own]) }
+        for peer in gossip.peerIDs { sendShutdownNotices(peer, [own]) }
     }
 
-    private mutating func tell(_ peer: InstanceID, _ ended: [(name: ReplicaID, counter: UInt64)]) {
+    private mutating func sendShutdownNotices(
+        _ peer: InstanceID, _ ended: [(name: ReplicaID, counter: UInt64)]
+    ) {
         var message = CompactWriter()
-        message.byte(Message.farewell)
+        message.byte(MessageKind.farewell)
         for (name, counter) in ended {
             name.encode(into: &message)
             message.unsigned(counter)
@@ -65,25 +67,25 @@ extension StateReplica {
         effects.append(.send(message.bytes, to: peer))
     }
 
-    mutating func hearFarewells(_ message: ArraySlice<UInt8>, from peer: InstanceID, at now: Now) {
+    mutating func receiveShutdownNotices(_ message: ArraySlice<UInt8>, from peer: InstanceID, at now: Now) {
         guard let speaker = gossip.peers.first(where: { $0.id == peer })?.replica, store.isAdmitted(speaker)
         else { return }
         var reader = CompactReader(Array(message))
         do throws(CompactError) {
             while reader.remaining > 0 {
                 let name = try ReplicaID(from: &reader)
-                store.hearFarewell(of: name, after: try reader.unsigned(), at: now.monotonic)
+                store.recordShutdownNotice(of: name, after: try reader.unsigned(), at: now.monotonic)
             }
         } catch {
-            noteRefusal(.malformed(error), of: peer, at: now)
+            reportRejection(.malformed(error), of: peer, at: now)
         }
     }
 
     /// Runs every second. Records which replicas are connected, and logs those that have shut down cleanly and are no longer
     /// waited for.
-    mutating func noteAbsences(at now: Now) {
-        store.note(present: gossip.peers.compactMap(\.replica), at: now.monotonic)
-        for name in store.takeFarewells(at: now.monotonic) {
+    mutating func updateAbsentReplicas(at now: Now) {
+        store.updatePresence(present: gossip.peers.compactMap(\.replica), at: now.monotonic)
+        for name in store.closeShutDownReplicas(at: now.monotonic) {
             var record = CompactWriter()
             name.encode(into: &record)
             do { lastRecord = try log.append(record.bytes, type: RecordType.end, isReserved: true) } catch {
@@ -98,8 +100,8 @@ extension StateReplica {
 
     /// Relays shutdown announcements to peers that missed them. Backs off to the 1st, 2nd, 4th, 8th … second, because a replica
     /// of an earlier release doesn't understand them.
-    mutating func tellEnds() {
-        let ended = store.ended
+    mutating func relayShutdownNotices() {
+        let ended = store.shutDownReplicas
         let basis = ended.map(\.name) + gossip.peers.compactMap(\.replica)
         if basis != endsTold.basis { endsTold = (basis, 0) }
         endsTold.rounds += 1
@@ -107,21 +109,21 @@ extension StateReplica {
         for peer in gossip.peers {
             guard let replica = peer.replica else { continue }
             let updates = ended.filter { !store.knows(replica, endOf: $0.name) }
-            if !updates.isEmpty { tell(peer.id, updates) }
+            if !updates.isEmpty { sendShutdownNotices(peer.id, updates) }
         }
     }
 
     /// Collects garbage in a replica without peers, which has no gossip rounds to do so.
-    mutating func settleAlone(at now: Now) {
+    mutating func collectGarbageWithoutPeers(at now: Now) {
         let bound = store.absentLogBytesMaximum == 0 ? 1 : loneWeight
-        guard gossip.nextDeadline == nil, store.log.weight >= bound else { return }
-        noteAbsences(at: now)
-        store.settle()
-        loneWeight = store.log.weight + Limits.loneLogBytes
+        guard gossip.nextDeadline == nil, store.log.approximateMemorySize >= bound else { return }
+        updateAbsentReplicas(at: now)
+        store.collectGarbage()
+        loneWeight = store.log.approximateMemorySize + Limits.loneLogBytes
     }
 
     /// Updates the data for CRDT.REPLICAS, as of the last round of gossip.
-    mutating func noteReplicas() {
+    mutating func refreshReplicaList() {
         facts.standings = store.standings
         facts.contexts = store.contexts
         facts.connected = gossip.peers.compactMap(\.replica)
@@ -129,7 +131,7 @@ extension StateReplica {
     }
 }
 
-extension ReplicaFacts {
+extension ReplicaStatistics {
     var replicas: [ReplicaDescription] {
         var found: [ReplicaDescription] = []
         for (index, name) in names.enumerated() where index < standings.count {
@@ -151,7 +153,7 @@ extension ReplicaFacts {
 
     /// Schedules a replica's permanent removal for the end of the turn. Returns an error message if that isn't allowed, and
     /// otherwise nil.
-    func forget(_ hash: UInt64) -> String? {
+    func scheduleReplicaRemoval(_ hash: UInt64) -> String? {
         guard let own = names.first, own.hash != hash else {
             return "a replica cannot forget itself: stop it, then run this command on another replica"
         }

@@ -13,26 +13,26 @@ import Primitives
 extension StateReplica {
     /// Returns the lowest epoch for a start at `time`. Its low bits are random, because two boots of one disk image on a machine
     /// without a clock battery see nearly the same time.
-    static func leastEpoch(at time: WallTime, seed: UInt64) -> UInt32 {
+    static func minimumEpoch(at time: WallTime, seed: UInt64) -> UInt32 {
         let steps = max(0, time.seconds - Limits.epochOriginSeconds) / 4
         return UInt32(min(steps * 16, Limits.clockEpochMaximum)) + UInt32(seed % 16)
     }
 
     /// Called when a peer rejects this replica. Restarts with a new epoch if the clock has jumped forward since this epoch was
     /// derived from it, because the epoch may then be too low.
-    mutating func doubtEpoch(at now: Now) {
+    mutating func restartIfClockJumped(at now: Now) {
         guard settings.takesEpochsFromClock, let begun = epochBegin,
             now.wall > begun.wall + (now.monotonic - begun.monotonic) + Limits.epochClockStep
         else { return }
-        giveUpEpoch(for: store.replica.epoch)
+        scheduleEpochRestart(for: store.replica.epoch)
     }
 
     /// Records in the log that epoch `used` is taken. The process exits once that record is durable, so that it restarts with a
     /// later epoch.
-    mutating func giveUpEpoch(for used: UInt32) {
-        guard restartRecord == nil, keepEpoch(used) else { return }
+    mutating func scheduleEpochRestart(for used: UInt32) {
+        guard restartRecord == nil, persistEpoch(used) else { return }
         restartRecord = lastRecord
-        log.sync()
+        log.requestSync()
     }
 
     mutating func restartIfDue() {

@@ -5,61 +5,62 @@ import Primitives
 extension StateReplica {
     package mutating func replicaUp(_ peer: InstanceID, at now: Now, effects: inout [Effect]) {
         guard isServing else { return early.append(peer) }
-        hear(.peerUp(peer), at: now)
-        take(&effects)
+        handleOrQueueGossip(.peerUp(peer), at: now)
+        drainEffects(&effects)
     }
 
     package mutating func replicaDown(_ peer: InstanceID, at now: Now, effects: inout [Effect]) {
         early.removeAll { $0 == peer }
         guard isServing else { return }
-        hear(.peerDown(peer), at: now)
-        take(&effects)
+        handleOrQueueGossip(.peerDown(peer), at: now)
+        drainEffects(&effects)
     }
 
     /// Contacts the peers that connected while the log was being read, now that the store is complete and has its epoch.
-    mutating func sendHelloEarly(at now: Now) {
-        for peer in early { gossip(.peerUp(peer), at: now) }
+    mutating func contactEarlyPeers(at now: Now) {
+        for peer in early { runGossip(.peerUp(peer), at: now) }
         early = []
     }
 
     /// Handles a message that another replica has emitted with its `send` effect.
-    package mutating func received(
+    package mutating func receive(
         _ message: [UInt8], from peer: InstanceID, at now: Now, effects: inout [Effect]
     ) {
         guard isServing, let kind = message.first else { return }
         // Drop the message, as if it were lost; important ones are sent again.
-        guard !isBehind, server.writeRefusal == nil else { return }
+        guard !isDiskBacklogged, server.writeRefusal == nil else { return }
         switch kind {
-        case Message.gossip, Message.farewell: hear(.message(from: peer, message), at: now)
-        case Message.published: receive(published: message.dropFirst(), from: peer, at: now)
+        case MessageKind.gossip, MessageKind.farewell:
+            handleOrQueueGossip(.message(from: peer, message), at: now)
+        case MessageKind.published: receive(published: message.dropFirst(), from: peer, at: now)
         default: effects.append(.log(.info, "unknown message kind \(kind) from replica \(peer)"))
         }
-        take(&effects)
+        drainEffects(&effects)
     }
 
     /// Processes a gossip input once the store is available. A message's first byte is still its kind.
     mutating func handle(_ input: StateGossip.Input, at now: Now) {
         guard case .message(let peer, let message) = input else {
             switch input {
-            case .peerUp(let peer), .peerDown(let peer): routes?.forget(peer)
+            case .peerUp(let peer), .peerDown(let peer): routes?.removePeer(peer)
             default: break
             }
-            gossip(input, at: now)
-            if case .peerDown = input { noteAbsences(at: now) }
-            return noteReplicas()
+            runGossip(input, at: now)
+            if case .peerDown = input { updateAbsentReplicas(at: now) }
+            return refreshReplicaList()
         }
-        if message.first == Message.farewell {
-            return hearFarewells(message.dropFirst(), from: peer, at: now)
+        if message.first == MessageKind.farewell {
+            return receiveShutdownNotices(message.dropFirst(), from: peer, at: now)
         }
         // Commit local changes first, because they must be in the store before remote deltas are merged.
         commit(at: now)
         gossip.isSnapshotRunning = server.keyspace.large.isSnapshotRunning
-        gossip(.message(from: peer, Array(message.dropFirst())), at: now)
+        runGossip(.message(from: peer, Array(message.dropFirst())), at: now)
         if let (deltas, peer) = gossip.deferred.take() { beginJoin(deltas, from: peer) }
     }
 
     /// The kinds of message, as given by the first byte.
-    enum Message {
+    enum MessageKind {
         static let gossip: UInt8 = 1
         /// A published message: the channel's length (4 bytes, big-endian), the channel, and the payload.
         static let published: UInt8 = 2
@@ -68,50 +69,50 @@ extension StateReplica {
         static let farewell: UInt8 = 6
     }
 
-    mutating func gossipDeadline(at now: Now) {
+    mutating func runGossipRoundIfDue(at now: Now) {
         guard let deadline = gossip.nextDeadline, deadline <= now.monotonic else { return }
-        noteAbsences(at: now)
-        store.settle()
+        updateAbsentReplicas(at: now)
+        store.collectGarbage()
         loneWeight = Limits.loneLogBytes
-        gossip(.deadline, at: now)
-        tellEnds()
-        noteReplicas()
+        runGossip(.deadline, at: now)
+        relayShutdownNotices()
+        refreshReplicaList()
     }
 
-    mutating func gossip(_ input: StateGossip.Input, at now: Now) {
+    mutating func runGossip(_ input: StateGossip.Input, at now: Now) {
         var found: [StateGossip.Effect] = []
         gossip.handle(input, store: &store, at: now, effects: &found)
-        carryOut(found, at: now)
+        handleGossipEffects(found, at: now)
     }
 
-    mutating func carryOut(_ found: [StateGossip.Effect], at now: Now) {
+    mutating func handleGossipEffects(_ found: [StateGossip.Effect], at now: Now) {
         for effect in found {
             switch effect {
-            case .send(let peer, let bytes): effects.append(.send([Message.gossip] + bytes, to: peer))
-            case .joined(let delta): keep(delta)
+            case .send(let peer, let bytes): effects.append(.send([MessageKind.gossip] + bytes, to: peer))
+            case .joined(let delta): persistDelta(delta)
             case .reconciled:
                 isSnapshotWanted = true
                 mergeKeeping = .wanted
                 clockRefusals.removeAll()
             case .kept(let values): effects.append(.log(.warning, values.description))
-            case .apply(let mutations): show(mutations, at: now)
-            case .acknowledged: noteAcknowledgements()
-            case .refused(let peer, let refusal): noteRefusal(refusal, of: peer, at: now)
+            case .apply(let mutations): applyToKeyspace(mutations, at: now)
+            case .acknowledged: updateAcknowledgedCount()
+            case .refused(let peer, let refusal): reportRejection(refusal, of: peer, at: now)
             case .refusedBy(let peer, let isPermanent):
-                noteRefusal(isPermanent: isPermanent, by: peer, at: now)
-                if !isPermanent { doubtEpoch(at: now) }
+                reportRejection(isPermanent: isPermanent, by: peer, at: now)
+                if !isPermanent { restartIfClockJumped(at: now) }
             }
         }
-        if let used = gossip.usedEpoch { giveUpEpoch(for: used) }
+        if let used = gossip.usedEpoch { scheduleEpochRestart(for: used) }
         // Update the list of connected replicas immediately, because CRDT.FORGET checks it.
-        if gossip.peers.count(where: { $0.replica != nil }) != facts.connected.count { noteReplicas() }
+        if gossip.peers.count(where: { $0.replica != nil }) != facts.connected.count { refreshReplicaList() }
     }
 
     // MARK: Publish and subscribe
 
     /// Forwards locally published messages to the other replicas' subscribers. An unreachable replica misses them, as a
     /// disconnected subscriber does.
-    mutating func sendPublished() {
+    mutating func forwardPublishedMessages() {
         guard !published.messages.isEmpty else { return }
         defer { published.messages.removeAll(keepingCapacity: true) }
         for (channel, text) in published.messages {
@@ -121,14 +122,14 @@ extension StateReplica {
                 send(text.bytes, on: channel, to: routes?.takeRecipients(among: peers) ?? peers)
                 continue
             }
-            routes?.follow(text.bytes)
-            guard let (host, peers) = routes?.takeIntroductions(among: gossip.peerIDs) else { continue }
+            routes?.setNextRoute(text.bytes)
+            guard let (host, peers) = routes?.takeHostAnnouncements(among: gossip.peerIDs) else { continue }
             send(host, on: MessageRoutes.hostChannel, to: peers)
         }
     }
 
     /// Enables routing of published messages to selected hosts; see `MessageRoutes`.
-    package mutating func routeMessages() { routes = MessageRoutes() }
+    package mutating func enableMessageRouting() { routes = MessageRoutes() }
 
     private mutating func send(_ text: [UInt8], on channel: ByteString, to peers: [InstanceID]) {
         let message: [UInt8] = PublishedMessages.encoded(text, on: channel)
@@ -140,13 +141,13 @@ extension StateReplica {
     }
 
     private mutating func receive(published message: ArraySlice<UInt8>, from peer: InstanceID, at now: Now) {
-        guard let (channel, text) = PublishedMessages.read(message) else { return }
+        guard let (channel, text) = PublishedMessages.decode(message) else { return }
         if routes != nil, channel == MessageRoutes.hostChannel {
-            routes?.hear(host: text.bytes, of: peer)
+            routes?.record(host: text.bytes, of: peer)
         } else {
             server.publish(text, to: channel)
         }
-        if routes?.knows(peer) == true { gossip.noteQuiet(peer, at: now.monotonic) }
+        if routes?.knowsHost(peer) == true { gossip.markQuiet(peer, at: now.monotonic) }
     }
 }
 
@@ -156,13 +157,13 @@ final class PublishedMessages {
 
     /// Encodes a published message for sending to other replicas.
     static func encoded(_ text: [UInt8], on channel: ByteString) -> [UInt8] {
-        var message = [StateReplica.Message.published]
+        var message = [StateReplica.MessageKind.published]
         message.appendBigEndian(UInt32(truncatingIfNeeded: channel.count))
         return message + channel.bytes + text
     }
 
     /// Decodes a message that was published at another replica. `message` excludes the leading kind byte.
-    static func read(_ message: ArraySlice<UInt8>) -> (channel: ByteString, message: ByteString)? {
+    static func decode(_ message: ArraySlice<UInt8>) -> (channel: ByteString, message: ByteString)? {
         guard message.count >= 4 else { return nil }
         let count = message.prefix(4).reduce(0) { $0 << 8 | Int($1) }
         let rest = message.dropFirst(4)

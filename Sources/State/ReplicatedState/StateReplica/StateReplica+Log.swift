@@ -3,21 +3,21 @@
 import Primitives
 
 extension StateReplica {
-    mutating func carryOut(_ jobs: [StateLogEffect], at now: Now) {
+    mutating func handleLogEffects(_ jobs: [StateLogEffect], at now: Now) {
         for job in jobs {
             switch job {
             case .perform(let job): effects.append(.perform(job))
             case .chunk(let piece): recover(piece)
             case .forget: snapshot = nil
             case .record(_, let type, let payload):
-                restore(at: now)
+                restoreFromSnapshot(at: now)
                 recover(type, payload, at: now)
-            case .opened(let opening): begin(opening, at: now)
+            case .opened(let opening): beginEpoch(opening, at: now)
             case .refused(let refusal):
                 effects.append(.failed(refusal.description(in: .eventual, other: settings.otherFiles)))
             case .durable(let record):
                 durable = record
-                if case .beginning(let awaited) = phase, record >= awaited { serve(at: now) }
+                if case .beginning(let awaited) = phase, record >= awaited { startServing(at: now) }
                 restartIfDue()
             case .snapshotWanted: isSnapshotWanted = true
             case .snapshotRoom: writeSnapshot()
@@ -59,7 +59,7 @@ extension StateReplica {
     }
 
     /// Restores the store from the snapshot, if there is one. Called after the snapshot has been read completely.
-    private mutating func restore(at now: Now) {
+    private mutating func restoreFromSnapshot(at now: Now) {
         guard let found = snapshot else { return }
         snapshot = nil
         do {
@@ -67,7 +67,7 @@ extension StateReplica {
             store = try ReplicatedStore(
                 replica: store.replica, hash: server.keyspace.hash, restoring: found)
             store.absentLogBytesMaximum = bound
-            server.apply(store.shown(), now: now)
+            server.apply(store.visibleContents(), now: now)
         } catch {
             effects.append(.failed("cannot restore the snapshot: \(error)"))
         }
@@ -90,36 +90,36 @@ extension StateReplica {
         case RecordType.departure where payload.count == 8: recoverDeparture(payload)
         case RecordType.end:
             var reader = CompactReader(payload)
-            if let name = try? ReplicaID(from: &reader) { store.recoverEnd(of: name) }
+            if let name = try? ReplicaID(from: &reader) { store.replayShutdown(of: name) }
         default: effects.append(.log(.warning, "skipping a record of type \(type) from a later version"))
         }
     }
 
     /// Starts a new epoch after the whole log has been read.
-    private mutating func begin(_ opening: StateLogOpening, at now: Now) {
+    private mutating func beginEpoch(_ opening: StateLogOpenResult, at now: Now) {
         if let damage = opening.damage { effects.append(.log(.error, "discarded damaged data: \(damage)")) }
         if opening.tornBytes > 0 {
             effects.append(
                 .log(.notice, "dropped \(opening.tornBytes) bytes of an interrupted write from the log"))
         }
-        restore(at: now)
-        store.restored()
+        restoreFromSnapshot(at: now)
+        store.finishRestoring()
         var epoch = max(lastEpoch, store.highestEpoch(of: store.replica)) &+ 1
         if settings.takesEpochsFromClock {
-            epoch = max(epoch, StateReplica.leastEpoch(at: now.wall, seed: settings.seed))
+            epoch = max(epoch, StateReplica.minimumEpoch(at: now.wall, seed: settings.seed))
         }
         epochBegin = now
-        store.begin(ReplicaID(hash: store.replica.hash, epoch: epoch))
+        store.adoptReplicaID(ReplicaID(hash: store.replica.hash, epoch: epoch))
         _ = server.takeMutations()
         keptDepartures = store.removed
-        guard keepEpoch(epoch) else { return }
+        guard persistEpoch(epoch) else { return }
         phase = .beginning(record: lastRecord)
         // Only request the sync. `endTurn` flushes later, because earlier disk jobs must be passed on first.
-        log.sync()
+        log.requestSync()
     }
 
     /// Appends an epoch record to the log. Returns false if the log rejects it, which is fatal for the replica.
-    mutating func keepEpoch(_ epoch: UInt32) -> Bool {
+    mutating func persistEpoch(_ epoch: UInt32) -> Bool {
         lastEpoch = max(lastEpoch, epoch)
         var record: [UInt8] = []
         record.appendBigEndian(lastEpoch)
@@ -132,19 +132,19 @@ extension StateReplica {
         }
     }
 
-    private mutating func serve(at now: Now) {
+    private mutating func startServing(at now: Now) {
         phase = .serving
         // Write any follow-up changes (amendments) that were still pending when the last process exited while merging remote changes.
-        if let amended = store.amend(at: now) {
-            keep(store.committed)
+        if let amended = store.writeAmendments(at: now) {
+            persistDelta(store.committed)
             server.apply(amended, now: now)
         }
         facts.replica = store.replica.description
         facts.fsync = settings.fsync.name
-        noteFacts()
-        noteReplicas()
+        refreshStatistics()
+        refreshReplicaList()
         effects.append(.ready)
-        sendHelloEarly(at: now)
+        contactEarlyPeers(at: now)
     }
 }
 
@@ -152,7 +152,7 @@ extension StateReplica {
 
 extension StateReplica {
     /// The progress of saving a state transferred from another replica, which no log record contains.
-    enum MergeKeeping {
+    enum TransferSaveStatus {
         case kept
         case wanted
         case inSnapshot
@@ -169,7 +169,7 @@ extension StateReplica {
         }
         isSnapshotWanted = false
         // Log the epoch again, because the snapshot replaces all earlier records, including the epoch record.
-        guard keepEpoch(store.replica.epoch) else { return }
+        guard persistEpoch(store.replica.epoch) else { return }
         if mergeKeeping == .wanted { mergeKeeping = .inSnapshot }
         export = SnapshotJob(store)
         server.keyspace.large.isSnapshotRunning =

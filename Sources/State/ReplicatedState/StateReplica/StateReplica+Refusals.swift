@@ -3,20 +3,20 @@
 import Primitives
 
 extension StateReplica {
-    mutating func noteRefusal(_ refusal: GossipRefusal, of peer: InstanceID, at now: Now) {
+    mutating func reportRejection(_ refusal: GossipRefusal, of peer: InstanceID, at now: Now) {
         facts.refusals &+= 1
         if case .join(.clock(.ahead(let milliseconds, _), let origin)) = refusal {
-            clockRefusals[origin] = ClockRefusal(
+            clockRefusals[origin] = ClockSkewRejection(
                 counter: store.counter(of: origin), milliseconds: milliseconds)
         }
-        guard let more = refusals.note(refusal, of: peer, at: now.monotonic) else { return }
+        guard let more = refusals.record(refusal, of: peer, at: now.monotonic) else { return }
         let times = more > 0 ? " (repeated \(more) more times)" : ""
         effects.append(
             .log(.warning, "refused a message from replica \(peer): \(refusal.description)\(times)"))
     }
 
     /// Logs the server's notices, and under `conditional: warn` a warning for the first use of each conditional command.
-    mutating func noteConditionals() {
+    mutating func logServerWarnings() {
         for text in server.takeNotices() { effects.append(.log(.warning, text)) }
         for name in server.takeWarnings() {
             let text =
@@ -27,8 +27,8 @@ extension StateReplica {
     }
 
     /// Logs that a peer rejects this replica's changes.
-    mutating func noteRefusal(isPermanent: Bool, by peer: InstanceID, at now: Now) {
-        guard let more = refusals.note(.refusedBy, of: peer, at: now.monotonic) else { return }
+    mutating func reportRejection(isPermanent: Bool, by peer: InstanceID, at now: Now) {
+        guard let more = refusals.record(.refusedBy, of: peer, at: now.monotonic) else { return }
         let times = more > 0 ? " (repeated \(more) more times)" : ""
         let way =
             isPermanent
@@ -43,7 +43,7 @@ extension StateReplica {
     }
 
     /// Stops reporting the clocks of replicas whose changes have since been accepted, or that are forgotten.
-    mutating func noteClocks() {
+    mutating func updateClockSkewReport() {
         guard !clockRefusals.isEmpty || !facts.clocksAhead.isEmpty else { return }
         clockRefusals = clockRefusals.filter { origin, refusal in
             store.replicas.position(of: origin) != nil && store.counter(of: origin) == refusal.counter
@@ -53,14 +53,14 @@ extension StateReplica {
 }
 
 /// A record of a replica whose changes are rejected because their timestamps are too far in the future.
-struct ClockRefusal: Sendable {
+struct ClockSkewRejection: Sendable {
     /// The replica's highest counter that was seen at the time of the refusal.
     var counter: UInt64
     var milliseconds: Int64
 }
 
 /// Rate-limits log messages about rejections. A rejected message is resent every second, but is logged once a minute.
-package struct RefusalNotes: Sendable {
+package struct RejectionLogLimiter: Sendable {
     private struct Name: Hashable {
         let peer: InstanceID
         let kind: GossipRefusal.Kind
@@ -76,13 +76,13 @@ package struct RefusalNotes: Sendable {
     package init() {}
 
     /// Records a rejection. Returns how many were suppressed since the last log message, or nil if this one is suppressed too.
-    package mutating func note(_ refusal: GossipRefusal, of peer: InstanceID, at time: MonotonicTime)
+    package mutating func record(_ refusal: GossipRefusal, of peer: InstanceID, at time: MonotonicTime)
         -> UInt64?
     {
-        note(refusal.kind, of: peer, at: time)
+        record(refusal.kind, of: peer, at: time)
     }
 
-    mutating func note(_ kind: GossipRefusal.Kind, of peer: InstanceID, at time: MonotonicTime) -> UInt64? {
+    mutating func record(_ kind: GossipRefusal.Kind, of peer: InstanceID, at time: MonotonicTime) -> UInt64? {
         let name = Name(peer: peer, kind: kind)
         if let last = notes[name]?.time, time - last < Limits.refusalLogInterval {
             notes[name]?.more &+= 1

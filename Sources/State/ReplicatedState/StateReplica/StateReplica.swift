@@ -38,7 +38,7 @@ package struct StateReplica {
         /// A message for the log, and also for the user's terminal if there is one.
         case told(String)
         /// The current problem of the Raft group under strong consistency, or nil once it is resolved.
-        case troubled(GroupTrouble?)
+        case troubled(RaftGroupProblem?)
         case closed
     }
 
@@ -96,8 +96,8 @@ package struct StateReplica {
     /// The permanently removed replicas that are already recorded in the log.
     var keptDepartures: Set<UInt64> = []
     /// Replicas whose changes are rejected because their clocks are ahead.
-    var clockRefusals: [ReplicaID: ClockRefusal] = [:]
-    var refusals = RefusalNotes()
+    var clockRefusals: [ReplicaID: ClockSkewRejection] = [:]
+    var refusals = RejectionLogLimiter()
     /// Whether a clean shutdown has begun.
     var isLeaving = false
     /// The backoff state for relaying shutdown announcements: the stopped replicas and current peers, and the rounds since that
@@ -105,19 +105,19 @@ package struct StateReplica {
     var endsTold: (basis: [ReplicaID], rounds: Int) = ([], 0)
     /// The size of the delta log at which a replica without peers next collects garbage.
     var loneWeight = Limits.loneLogBytes
-    let facts = ReplicaFacts()
+    let facts = ReplicaStatistics()
     let published = PublishedMessages()
     /// The routing of published messages, or nil if every message goes to all replicas.
     var routes: MessageRoutes?
     var hooks: StateHooks
     /// Whether a snapshot is needed, because the log has outgrown the last one or the store has data that isn't in the log.
     var isSnapshotWanted = false
-    var mergeKeeping = MergeKeeping.kept
+    var mergeKeeping = TransferSaveStatus.kept
     /// The snapshot being read while the log opens.
     var snapshot: StateImport?
     /// The job that encodes the snapshot being written.
     var export: SnapshotJob?
-    var background = ReplicaBackground()
+    var background = ReplicaJobState()
     /// Replies that are waiting for their changes to reach the disk, in order.
     var held: [HeldAnswer] = []
     /// The number of the last log record that this turn's replies depend on, and of the last durable record.
@@ -149,7 +149,7 @@ package struct StateReplica {
         let replica = ReplicaID(naming: settings.name, epoch: 0)
         var configuration = settings.server
         configuration.keyspace = .replicated
-        configuration.remember("appendfsync", settings.fsync.redisName)
+        configuration.storeSetting("appendfsync", settings.fsync.redisName)
         configuration.keyspace.streamSequence = replica.hash % (KeyspaceSettings.streamSequenceStep - 1) + 1
         server = StateServer(configuration: configuration, seed: settings.seed, now: now)
         store = ReplicatedStore(replica: replica, hash: server.keyspace.hash)
@@ -174,8 +174,8 @@ package struct StateReplica {
     package mutating func open(at now: Now, effects: inout [Effect]) {
         var jobs: [StateLogEffect] = []
         log.open(effects: &jobs)
-        carryOut(jobs, at: now)
-        take(&effects)
+        handleLogEffects(jobs, at: now)
+        drainEffects(&effects)
     }
 
     /// Writes all pending records and a clean shutdown marker. A `closed` effect follows.
@@ -184,21 +184,21 @@ package struct StateReplica {
         if background.closesNext { return }
         if isServing {
             commit(at: now)
-            keepDepartures()
-            sayFarewell(at: now)
+            persistDepartures()
+            announceShutdown(at: now)
         }
         phase = .closing
         var jobs: [StateLogEffect] = []
         log.close(at: now.monotonic, effects: &jobs)
-        carryOut(jobs, at: now)
-        take(&effects)
+        handleLogEffects(jobs, at: now)
+        drainEffects(&effects)
     }
 
     package mutating func handle(_ outcome: DiskOutcome, at now: Now, effects: inout [Effect]) {
         var jobs: [StateLogEffect] = []
         log.handle(outcome, at: now.monotonic, effects: &jobs)
-        carryOut(jobs, at: now)
-        take(&effects)
+        handleLogEffects(jobs, at: now)
+        drainEffects(&effects)
     }
 
     // MARK: Timers and event loop turns
@@ -206,21 +206,21 @@ package struct StateReplica {
     /// Runs due timers, and sends this turn's changes to the log and to the other replicas.
     package mutating func endTurn(at now: Now, effects: inout [Effect]) {
         if background.closesNext, let job = background.job, job.isDone {
-            takeBack(from: job, at: now)
+            reclaimStore(from: job, at: now)
             close(at: now, effects: &effects)
         }
         if isServing {
-            continueWork(at: now)
-            lockWriters()
+            continueBackgroundWork(at: now)
+            updateClientHolds()
             server.advance(to: now)
-            if !commitSoon(at: now), !isWorking {
-                gossipDeadline(at: now)
-                settleAlone(at: now)
-                keepDepartures()
-                bidFarewell(at: now)
+            if !commitOrStartJob(at: now), !hasBackgroundWork {
+                runGossipRoundIfDue(at: now)
+                collectGarbageWithoutPeers(at: now)
+                persistDepartures()
+                finishShutdownIfIdle(at: now)
             }
-            sendPublished()
-            noteConditionals()
+            forwardPublishedMessages()
+            logServerWarnings()
         }
         var jobs: [StateLogEffect] = []
         if let deadline = log.nextDeadline, deadline <= now.monotonic {
@@ -228,25 +228,25 @@ package struct StateReplica {
         }
         if isServing { beginSnapshot() }
         log.flush(at: now.monotonic, effects: &jobs)
-        carryOut(jobs, at: now)
+        handleLogEffects(jobs, at: now)
         if isServing {
-            noteFacts()
-            lockWriters()
+            refreshStatistics()
+            updateClientHolds()
         }
-        take(&effects)
+        drainEffects(&effects)
     }
 
     /// Whether the disk backlog exceeds its limit, in which case clients and other replicas must wait.
-    var isBehind: Bool { log.unwrittenBytes > Limits.replicatedBacklogBytesMaximum }
+    var isDiskBacklogged: Bool { log.unwrittenBytes > Limits.replicatedBacklogBytesMaximum }
 
     package mutating func nextDeadline() -> MonotonicTime? {
         guard isServing else { return log.nextDeadline }
-        if hasWork { return server.now.monotonic }
+        if hasReadyBackgroundWork { return server.now.monotonic }
         return .earlier(
-            .earlier(server.nextDeadline, log.nextDeadline), isWorking ? nil : gossip.nextDeadline)
+            .earlier(server.nextDeadline, log.nextDeadline), hasBackgroundWork ? nil : gossip.nextDeadline)
     }
 
-    mutating func take(_ out: inout [Effect]) {
+    mutating func drainEffects(_ out: inout [Effect]) {
         out += effects
         effects.removeAll(keepingCapacity: true)
     }
@@ -262,33 +262,33 @@ extension StateReplica {
         server.keyspace.swapMutations(&mutations)
         var deltas: [[UInt8]] = []
         store.commitAll(mutations, at: now) { deltas.append($0) }
-        for delta in deltas { keep(delta) }
-        if !deltas.isEmpty { gossip(.committed, at: now) }
+        for delta in deltas { persistDelta(delta) }
+        if !deltas.isEmpty { runGossip(.committed, at: now) }
         mutations.removeAll(keepingCapacity: mutations.capacity <= 1 << 11)
         swap(&mutations, &taken)
-        correct(at: now)
+        applyStoreCorrections(at: now)
     }
 
     /// Applies the store's corrections, which the keyspace couldn't know when it ran the command.
-    private mutating func correct(at now: Now) {
+    private mutating func applyStoreCorrections(at now: Now) {
         // Wait while a command runs in a background job, because its results would overwrite the corrections.
         guard !store.corrections.isEmpty, server.background.command == nil else { return }
         let corrections = store.corrections
         store.corrections = []
-        show(corrections, at: now)
+        applyToKeyspace(corrections, at: now)
     }
 
     /// Makes other replicas' changes visible to the clients.
-    mutating func show(_ mutations: [Mutation], at now: Now) {
+    mutating func applyToKeyspace(_ mutations: [Mutation], at now: Now) {
         guard !mutations.isEmpty else { return }
         // Commit pending local changes first, so that the changes of clients that these mutations wake come afterwards.
         commit(at: now)
         server.apply(mutations, now: now)
     }
 
-    /// Appends a delta to the log. The change is already applied, so there is no backpressure here; `isBehind` and rejecting
+    /// Appends a delta to the log. The change is already applied, so there is no backpressure here; `isDiskBacklogged` and rejecting
     /// writes bound the backlog.
-    mutating func keep(_ delta: [UInt8], checksum: UInt32? = nil) {
+    mutating func persistDelta(_ delta: [UInt8], checksum: UInt32? = nil) {
         do {
             lastRecord = try log.append(delta, type: RecordType.delta, isReserved: true, checksum: checksum)
         } catch {
@@ -307,8 +307,8 @@ extension StateReplica {
     ) {
         let mustWait = settings.fsync == .always
         if mustWait, awaitedRecord > durable || !held.isEmpty || mergeKeeping != .kept {
-            hold(visit)
-            release(visit)
+            holdReplies(visit)
+            releaseDurableReplies(visit)
         } else {
             server.takeOutput(visit)
         }
@@ -319,7 +319,7 @@ extension StateReplica {
 
     /// Holds the server's replies until their changes are durable. If the disk is full, only the replies to earlier writes, and
     /// later replies on the same connections, are held.
-    private mutating func hold(_ visit: (ClientID, UnsafeRawBufferPointer, _ closes: Bool) -> Void) {
+    private mutating func holdReplies(_ visit: (ClientID, UnsafeRawBufferPointer, _ closes: Bool) -> Void) {
         let record = awaitedRecord
         let isFull = server.writeRefusal != nil
         var added: [HeldAnswer] = []
@@ -331,7 +331,9 @@ extension StateReplica {
         held += added
     }
 
-    private mutating func release(_ visit: (ClientID, UnsafeRawBufferPointer, _ closes: Bool) -> Void) {
+    private mutating func releaseDurableReplies(
+        _ visit: (ClientID, UnsafeRawBufferPointer, _ closes: Bool) -> Void
+    ) {
         guard mergeKeeping == .kept else { return }
         var released = 0
         while released < held.count, held[released].record <= durable {
@@ -345,7 +347,7 @@ extension StateReplica {
 
 extension ArraySlice<Mutation> {
     /// The number of leading mutations that fit in one delta: all of them, unless they exceed the size of a log record.
-    var countForDelta: Int {
+    var countFittingOneDelta: Int {
         var bytes = 0
         for (index, mutation) in enumerated() {
             bytes += mutation.valueBytes

@@ -33,7 +33,7 @@ struct FrameReader {
     }
 
     /// The next read to perform.
-    var read: DiskOperation {
+    var nextReadOperation: DiskOperation {
         let held = buffer.count - used
         let start = offset + held
         return .read(file: file, offset: start, count: max(0, min(wanted, end - start)))
@@ -107,7 +107,7 @@ struct TailScan {
         deadEnd = offset
     }
 
-    var read: DiskOperation {
+    var nextReadOperation: DiskOperation {
         let from = start + buffer.count
         let count = max(Limits.stateReadBytes, needed - (buffer.count - position))
         return .read(file: file, offset: from, count: max(0, min(count, end - from)))
@@ -136,7 +136,9 @@ struct TailScan {
                 needed = head.frameBytes
                 return .needsMore
             }
-            if case .corrupt(let frame, let offset)? = judge(head) { return .corrupt(frame, offset: offset) }
+            if case .corrupt(let frame, let offset)? = checkCandidateFrame(head) {
+                return .corrupt(frame, offset: offset)
+            }
         }
         return .torn(deadEnd: deadEnd)
     }
@@ -149,7 +151,7 @@ struct TailScan {
             && start + position + head.frameBytes <= end
     }
 
-    private mutating func judge(_ head: StateFrame.Head) -> Step? {
+    private mutating func checkCandidateFrame(_ head: StateFrame.Head) -> Step? {
         let parsed = buffer.withUnsafeBytes {
             StateFrame.parse($0, at: position, seed: seed, sequence: nil)
         }
@@ -157,7 +159,7 @@ struct TailScan {
             position += StateFrame.alignment
             return nil
         }
-        if let durable = head.durable, durable >= missing {
+        if let durable = head.lastDurableSequence, durable >= missing {
             return .corrupt(frame, offset: start + position)
         }
         position = index

@@ -25,11 +25,11 @@ struct LogWriter {
     private var highestNumber: UInt64
     private var pending: [(type: UInt8, payload: [UInt8], checksum: UInt32?)] = []
     private var given: UInt64
-    private var flight: Flight?
+    private var flight: InFlightJob?
     private var unsyncedSince: MonotonicTime?
 
     /// The disk job in progress.
-    private struct Flight {
+    private struct InFlightJob {
         var operations: [DiskOperation] = []
         var through: UInt64
         var syncs = false
@@ -59,7 +59,7 @@ struct LogWriter {
     }
     var isIdle: Bool { flight == nil && pending.isEmpty }
     /// Whether all appended records are durable, a segment is open, and no job is in progress.
-    var isSettled: Bool { isIdle && durable == last && end != nil }
+    var isFullyDurable: Bool { isIdle && durable == last && end != nil }
 
     mutating func append(_ payload: [UInt8], type: UInt8, checksum: UInt32?) -> UInt64 {
         pending.append((type, payload, checksum))
@@ -80,14 +80,16 @@ struct LogWriter {
     /// spare segment isn't ready.
     mutating func nextJob(at now: MonotonicTime) -> [DiskOperation]? {
         guard flight == nil else { return nil }
-        var flight = Flight(through: given)
+        var flight = InFlightJob(through: given)
         let needed = pending.first.map { StateFrame.encodedBytes(payload: $0.payload.count) } ?? 0
         if needsSegment(for: needed) {
             guard isSpareReady else { return nil }
             beginSegment(for: needed, &flight)
         }
         writeFrames(&flight)
-        if given > durable || !flight.operations.isEmpty, syncIsDue(at: now), let file = openFile(flight) {
+        if given > durable || !flight.operations.isEmpty, syncIsDue(at: now),
+            let file = currentSegmentFile(flight)
+        {
             flight.operations.append(.sync(file: file))
             flight.syncs = true
             isSyncWanted = false
@@ -102,7 +104,7 @@ struct LogWriter {
         return bytes > segment.size - end
     }
 
-    private func openFile(_ flight: Flight) -> String? {
+    private func currentSegmentFile(_ flight: InFlightJob) -> String? {
         flight.segment?.file ?? (end == nil ? nil : segments.last?.file)
     }
 
@@ -116,7 +118,7 @@ struct LogWriter {
     }
 
     /// Turns the spare into a new segment. The old segment is synced first, because the new header records where it ended.
-    private mutating func beginSegment(for bytes: Int, _ flight: inout Flight) {
+    private mutating func beginSegment(for bytes: Int, _ flight: inout InFlightJob) {
         if end != nil, let old = segments.last {
             flight.operations.append(.sync(file: old.file))
             flight.closed = given
@@ -144,7 +146,7 @@ struct LogWriter {
     }
 
     /// Adds a write of as many pending frames as fit in the segment and in one batch.
-    private mutating func writeFrames(_ flight: inout Flight) {
+    private mutating func writeFrames(_ flight: inout InFlightJob) {
         guard let segment = flight.segment ?? segments.last, let start = flight.end ?? end else { return }
         var bytes: [UInt8] = []
         bytes.reserveCapacity(
@@ -162,8 +164,8 @@ struct LogWriter {
             if let checksum = record.checksum, needed > Limits.stateBatchBytesMaximum {
                 // Write a large record with a precomputed checksum as a batch of its own, without copying or reading its payload.
                 var offset = start
-                for piece in frame.pieces(seed: segment.seed, payloadChecksum: checksum) where !piece.isEmpty
-                {
+                for piece in frame.encodedPieces(seed: segment.seed, payloadChecksum: checksum)
+                where !piece.isEmpty {
                     flight.operations.append(.write(file: segment.file, offset: offset, piece))
                     offset += piece.count
                 }
@@ -226,7 +228,7 @@ struct LogWriter {
     }
 
     /// Returns the remaining operations of the job that failed for lack of space, or nil if no retry is needed.
-    mutating func retry() -> [DiskOperation]? {
+    mutating func operationsToRetry() -> [DiskOperation]? {
         guard isStuck, !isRetrying, let flight else { return nil }
         isRetrying = true
         return flight.operations

@@ -36,7 +36,7 @@ package struct StateExportWriter: Sendable {
     }
 
     /// Removes and returns the bytes produced since the last call.
-    package mutating func take() -> [UInt8] {
+    package mutating func takeBytes() -> [UInt8] {
         defer { unread = [] }
         return unread
     }
@@ -56,7 +56,7 @@ package struct StateExportReader: Sendable {
         case end
     }
 
-    package struct Malformed: Error, Hashable, Sendable, CustomStringConvertible {
+    package struct MalformedExport: Error, Hashable, Sendable, CustomStringConvertible {
         package var offset: Int
         package var reason: String
 
@@ -81,10 +81,12 @@ package struct StateExportReader: Sendable {
     }
 
     /// Returns the next item, or nil if more bytes are needed.
-    package mutating func next() throws(Malformed) -> Item? {
+    package mutating func next() throws(MalformedExport) -> Item? {
         guard let seed else { return try readHeader() }
         guard !isEnded else {
-            if used < buffer.count { throw Malformed(offset: offset, reason: "unexpected trailing data") }
+            if used < buffer.count {
+                throw MalformedExport(offset: offset, reason: "unexpected trailing data")
+            }
             return nil
         }
         let parsed = buffer.withUnsafeBytes {
@@ -92,7 +94,7 @@ package struct StateExportReader: Sendable {
         }
         switch parsed {
         case .incomplete: return nil
-        case .invalid: throw Malformed(offset: offset, reason: "a checksum doesn't match")
+        case .invalid: throw MalformedExport(offset: offset, reason: "a checksum doesn't match")
         case .frame(let frame, let index):
             let item = try item(frame)
             offset += index - used
@@ -103,15 +105,15 @@ package struct StateExportReader: Sendable {
     }
 
     /// Checks that the export was complete. Call this at the end of the input.
-    package func finish() throws(Malformed) {
-        guard isEnded else { throw Malformed(offset: offset, reason: "unexpected end of file") }
-        if used < buffer.count { throw Malformed(offset: offset, reason: "unexpected trailing data") }
+    package func finish() throws(MalformedExport) {
+        guard isEnded else { throw MalformedExport(offset: offset, reason: "unexpected end of file") }
+        if used < buffer.count { throw MalformedExport(offset: offset, reason: "unexpected trailing data") }
     }
 
-    private mutating func readHeader() throws(Malformed) -> Item? {
+    private mutating func readHeader() throws(MalformedExport) -> Item? {
         guard buffer.count >= StateHeader.bytes else { return nil }
         guard let header = StateHeader(buffer), header.kind == .export else {
-            throw Malformed(offset: 0, reason: "no version 1 export header")
+            throw MalformedExport(offset: 0, reason: "no version 1 export header")
         }
         seed = header.seed
         used = StateHeader.bytes
@@ -119,7 +121,7 @@ package struct StateExportReader: Sendable {
         return .group(header.group)
     }
 
-    private mutating func item(_ frame: StateFrame) throws(Malformed) -> Item {
+    private mutating func item(_ frame: StateFrame) throws(MalformedExport) -> Item {
         let isNext: Bool
         switch frame.type {
         case StateFrame.chunkType:
@@ -132,7 +134,9 @@ package struct StateExportReader: Sendable {
             isNext = sequence == nil || frame.sequence == sequence.map { $0 &+ 1 }
             sequence = frame.sequence
         }
-        guard isNext else { throw Malformed(offset: offset, reason: "frame \(frames) is out of sequence") }
+        guard isNext else {
+            throw MalformedExport(offset: offset, reason: "frame \(frames) is out of sequence")
+        }
         switch frame.type {
         case StateFrame.chunkType: return .chunk(frame.payload)
         case StateFrame.endType:

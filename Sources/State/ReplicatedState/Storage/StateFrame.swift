@@ -139,13 +139,13 @@ package struct StateFrame: Hashable, Sendable {
     }
 
     /// Returns the encoded frame as header, payload and padding, using `payloadChecksum` instead of reading the payload.
-    func pieces(seed: UInt32, payloadChecksum: UInt32) -> [[UInt8]] {
+    func encodedPieces(seed: UInt32, payloadChecksum: UInt32) -> [[UInt8]] {
         var (head, checksum): ([UInt8], [UInt8]) = ([], [])
         appendHead(to: &head)
         let rest = Array(head[4...])
         let padding = [UInt8](
             repeating: 0, count: StateFrame.encodedBytes(payload: payload.count) - head.count - payload.count)
-        let both = CRC32C.joined(
+        let both = CRC32C.combine(
             CRC32C.checksum(rest, after: seed), payloadChecksum, secondCount: payload.count)
         checksum.appendLittleEndian(CRC32C.checksum(padding, after: both))
         return [checksum + rest, payload, padding]
@@ -166,7 +166,7 @@ package struct StateFrame: Hashable, Sendable {
 
     // MARK: Reading
 
-    package enum Parsed: Equatable, Sendable {
+    package enum ParseResult: Equatable, Sendable {
         /// A valid frame. `end` is the index just after it.
         case frame(StateFrame, end: Int)
         /// More bytes are needed. The frame, or its header if that is incomplete too, has `needed` bytes in total.
@@ -177,7 +177,7 @@ package struct StateFrame: Hashable, Sendable {
     /// Parses the frame at `start`. Its sequence number must be `expected`, unless that is nil.
     package static func parse(
         _ bytes: UnsafeRawBufferPointer, at start: Int, seed: UInt32, sequence expected: UInt64?
-    ) -> Parsed {
+    ) -> ParseResult {
         guard let head = Head(bytes, at: start) else { return .incomplete(needed: headBytes) }
         guard head.isPlausible, expected == nil || head.sequence == expected else { return .invalid }
         guard start + head.frameBytes <= bytes.count else { return .incomplete(needed: head.frameBytes) }
@@ -216,7 +216,7 @@ package struct StateFrame: Hashable, Sendable {
             length <= Limits.statePayloadBytesMaximum && rest >> 8 == 0 && 1...endType ~= type
         }
         /// The last record that was durable when this frame was written, or nil if unknown.
-        package var durable: UInt64? {
+        package var lastDurableSequence: UInt64? {
             lag == .max || UInt64(lag) > sequence ? nil : sequence - UInt64(lag)
         }
 
@@ -246,7 +246,7 @@ extension [UInt8] {
 
 extension CRC32C {
     /// Returns the checksum of two concatenated pieces: `first` × x^(number of bits in the second piece) + `second`.
-    static func joined(_ first: UInt32, _ second: UInt32, secondCount: Int) -> UInt32 {
+    static func combine(_ first: UInt32, _ second: UInt32, secondCount: Int) -> UInt32 {
         // Multiplies two polynomials modulo the CRC polynomial. The top bit is the lowest power.
         func product(_ left: UInt32, _ right: UInt32) -> UInt32 {
             var (sum, term): (UInt32, UInt32) = (0, right)

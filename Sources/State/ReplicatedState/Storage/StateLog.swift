@@ -35,7 +35,7 @@ package struct StateLog {
         case ended
     }
 
-    private enum Purpose {
+    private enum JobPurpose {
         case recover, commit, spare, snapshot, discardSnapshot, close
         case compact(recycles: Bool)
     }
@@ -43,7 +43,7 @@ package struct StateLog {
     private var phase = Phase.new
     private var lastJob: UInt64 = 0
     /// The submitted disk jobs, oldest first. The disk completes them in this order.
-    private var outstanding: [(id: DiskJobID, purpose: Purpose)] = []
+    private var outstanding: [(id: DiskJobID, purpose: JobPurpose)] = []
     private var writer: LogWriter
     private var snapshot: SnapshotWriter?
     private var snapshotSequence: UInt64 = 0
@@ -82,15 +82,15 @@ package struct StateLog {
     /// - Returns: the record's sequence number.
     package mutating func append(
         _ payload: [UInt8], type: UInt8, isReserved: Bool = false, checksum: UInt32? = nil
-    ) throws(StateLogRefusal) -> UInt64 {
+    ) throws(StateLogError) -> UInt64 {
         precondition(1...127 ~= type)
-        if let refusal = refusal(of: payload.count, isReserved: isReserved) { throw refusal }
+        if let refusal = rejectionReason(of: payload.count, isReserved: isReserved) { throw refusal }
         return writer.append(payload, type: type, checksum: checksum)
     }
 
     /// Returns why a record of this size would be rejected, or nil if it wouldn't, so that a command can fail before it changes
     /// anything.
-    package func refusal(of payloadBytes: Int, isReserved: Bool = false) -> StateLogRefusal? {
+    package func rejectionReason(of payloadBytes: Int, isReserved: Bool = false) -> StateLogError? {
         guard case .open = phase else { return .notOpen }
         guard payloadBytes <= Limits.statePayloadBytesMaximum else { return .tooLarge(bytes: payloadBytes) }
         if isReserved { return nil }
@@ -108,7 +108,7 @@ package struct StateLog {
     package var isSyncing: Bool { writer.isSyncing }
 
     /// Whether a disk job's outcome should be handled promptly. A plain write that nothing else is waiting for can be handled later.
-    package var wantsOutcomes: Bool {
+    package var needsOutcomesNow: Bool {
         guard case .open = phase, outstanding.count == 1, case .commit = outstanding[0].purpose else {
             return true
         }
@@ -117,11 +117,11 @@ package struct StateLog {
 
     /// Starts writing the records appended during this event loop turn.
     package mutating func flush(at now: MonotonicTime, effects: inout [StateLogEffect]) {
-        pump(at: now, &effects)
+        submitPendingJobs(at: now, &effects)
     }
 
     /// Makes the next `flush` sync all appended records, regardless of the fsync policy.
-    package mutating func sync() { writer.isSyncWanted = writer.durable < writer.last }
+    package mutating func requestSync() { writer.isSyncWanted = writer.durable < writer.last }
 
     package mutating func handle(
         _ outcome: DiskOutcome, at now: MonotonicTime, effects: inout [StateLogEffect]
@@ -141,7 +141,7 @@ package struct StateLog {
             phase = .ended
             effects.append(.closed)
         }
-        pump(at: now, &effects)
+        submitPendingJobs(at: now, &effects)
     }
 
     /// The time at which `handleDeadline` must be called next, or nil if no timer is pending.
@@ -152,10 +152,10 @@ package struct StateLog {
     package mutating func handleDeadline(at now: MonotonicTime, effects: inout [StateLogEffect]) {
         if let retryAt, retryAt <= now {
             self.retryAt = nil
-            if let operations = writer.retry() { perform(operations, .commit, &effects) }
+            if let operations = writer.operationsToRetry() { perform(operations, .commit, &effects) }
         }
         if let snapshotRetryAt, snapshotRetryAt <= now { self.snapshotRetryAt = nil }
-        pump(at: now, &effects)
+        submitPendingJobs(at: now, &effects)
     }
 
     /// Writes all pending records and a clean shutdown marker. A `closed` effect follows.
@@ -163,7 +163,7 @@ package struct StateLog {
         guard case .open = phase else { return }
         phase = .closing
         snapshot = nil
-        pump(at: now, &effects)
+        submitPendingJobs(at: now, &effects)
     }
 
     // MARK: Snapshots
@@ -219,7 +219,7 @@ package struct StateLog {
 
 extension StateLog {
     private mutating func perform(
-        _ operations: [DiskOperation], _ purpose: Purpose, _ effects: inout [StateLogEffect]
+        _ operations: [DiskOperation], _ purpose: JobPurpose, _ effects: inout [StateLogEffect]
     ) {
         lastJob += 1
         let id = DiskJobID(number: lastJob)
@@ -228,7 +228,7 @@ extension StateLog {
     }
 
     /// Submits all disk jobs that can start now.
-    private mutating func pump(at now: MonotonicTime, _ effects: inout [StateLogEffect]) {
+    private mutating func submitPendingJobs(at now: MonotonicTime, _ effects: inout [StateLogEffect]) {
         switch phase {
         case .new, .opening, .ended: return
         case .open: break
@@ -240,7 +240,7 @@ extension StateLog {
             let file = StateFile.spare.name
             perform([.preallocate(file: file, size: configuration.segmentBytes)], .spare, &effects)
         }
-        if case .closing = phase { return writeMarker(&effects) }
+        if case .closing = phase { return writeCleanShutdownMarker(&effects) }
         let durable = writer.end == nil ? nil : writer.durable
         if let operations = snapshot?.nextJob(durable: durable) {
             perform(operations, .snapshot, &effects)
@@ -286,10 +286,10 @@ extension StateLog {
         let durable = writer.durable
         if let failure = writer.finish(outcome, at: now) {
             guard failure.kind == .noSpace else { return crash(failure, &effects) }
-            return becomeFull(at: now, &effects)
+            return handleDiskFull(at: now, &effects)
         }
         if writer.durable > durable { effects.append(.durable(through: writer.durable)) }
-        checkSpace(&effects)
+        resumeIfSpaceAvailable(&effects)
     }
 
     // MARK: Disk space
@@ -300,20 +300,20 @@ extension StateLog {
         isSpareAsked = false
         if let failure = outcome.failure {
             guard failure.kind == .noSpace else { return crash(failure, &effects) }
-            return becomeFull(at: now, &effects)
+            return handleDiskFull(at: now, &effects)
         }
         writer.isSpareReady = true
-        checkSpace(&effects)
+        resumeIfSpaceAvailable(&effects)
     }
 
-    private mutating func becomeFull(at now: MonotonicTime, _ effects: inout [StateLogEffect]) {
+    private mutating func handleDiskFull(at now: MonotonicTime, _ effects: inout [StateLogEffect]) {
         retryAt = now + Limits.stateSpaceRetry
         guard !isFull else { return }
         isFull = true
         effects.append(.full)
     }
 
-    private mutating func checkSpace(_ effects: inout [StateLogEffect]) {
+    private mutating func resumeIfSpaceAvailable(_ effects: inout [StateLogEffect]) {
         guard isFull, writer.isSpareReady, !writer.isStuck else { return }
         isFull = false
         effects.append(.spaceReturned)
@@ -372,13 +372,14 @@ extension StateLog {
             writer.isSpareReady = true
             retryAt = writer.isStuck ? now : nil
         }
-        checkSpace(&effects)
+        resumeIfSpaceAvailable(&effects)
     }
 
     // MARK: Clean shutdown
 
-    private mutating func writeMarker(_ effects: inout [StateLogEffect]) {
-        guard writer.isSettled, outstanding.isEmpty, !isMarkerWritten, let segment = writer.segments.last,
+    private mutating func writeCleanShutdownMarker(_ effects: inout [StateLogEffect]) {
+        guard writer.isFullyDurable, outstanding.isEmpty, !isMarkerWritten,
+            let segment = writer.segments.last,
             let end = writer.end
         else { return }
         isMarkerWritten = true

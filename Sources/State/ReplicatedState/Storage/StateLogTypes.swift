@@ -13,7 +13,7 @@ package struct StateLogConfiguration: Hashable, Sendable {
     }
 
     /// The policy for records that were durable and can't be read any more.
-    package enum Repair: Hashable, Sendable {
+    package enum RepairPolicy: Hashable, Sendable {
         /// Refuse to open the log, and change no file.
         case refuse
         /// Keep the state up to the damage, because peers have the rest or the operator has requested it. Later files are renamed
@@ -24,12 +24,12 @@ package struct StateLogConfiguration: Hashable, Sendable {
     package var group: StateGroup
     package var segmentBytes: Int
     package var fsync: FsyncPolicy
-    package var repair: Repair
+    package var repair: RepairPolicy
 
     /// - Parameter segmentBytes: the segment size, which is clamped to `Limits.stateSegmentBytesMinimum` and `…Maximum`.
     package init(
         group: StateGroup, segmentBytes: Int = Limits.stateSegmentBytes, fsync: FsyncPolicy = .always,
-        repair: Repair = .refuse
+        repair: RepairPolicy = .refuse
     ) {
         self.group = group
         let bytes = min(
@@ -52,8 +52,8 @@ package enum StateLogEffect: Equatable, Sendable {
     case forget
     /// A record after the snapshot. The snapshot may already include its effect.
     case record(sequence: UInt64, type: UInt8, payload: [UInt8])
-    case opened(StateLogOpening)
-    case refused(StateLogRefusal)
+    case opened(StateLogOpenResult)
+    case refused(StateLogError)
 
     // Effects while the log is open.
 
@@ -77,7 +77,7 @@ package enum StateLogEffect: Equatable, Sendable {
 }
 
 /// The condition in which the log was found when it was opened.
-package struct StateLogOpening: Hashable, Sendable {
+package struct StateLogOpenResult: Hashable, Sendable {
     /// Whether the directory contained no state.
     package var isNew: Bool
     /// Whether the log was closed cleanly and is complete. If not, unsynced records may be lost, and with them change IDs (dots)
@@ -87,7 +87,7 @@ package struct StateLogOpening: Hashable, Sendable {
     package var last: UInt64
     /// The number of bytes dropped from a write that a crash interrupted.
     package var tornBytes: Int
-    /// The damage that was discarded under `Repair.keepPrefix`.
+    /// The damage that was discarded under `RepairPolicy.keepPrefix`.
     package var damage: StateDamage?
 
     package init(isNew: Bool, isClean: Bool, last: UInt64, tornBytes: Int, damage: StateDamage? = nil) {
@@ -120,7 +120,7 @@ package struct StateDamage: Error, Hashable, Sendable, CustomStringConvertible {
 }
 
 /// The reason why a log can't be opened or doesn't accept a record.
-package enum StateLogRefusal: Error, Hashable, Sendable, CustomStringConvertible {
+package enum StateLogError: Error, Hashable, Sendable, CustomStringConvertible {
     case damaged(StateDamage)
     case foreignGroup(file: String, StateGroup)
     case disk(DiskFailure)
@@ -155,7 +155,7 @@ package enum StateLogRefusal: Error, Hashable, Sendable, CustomStringConvertible
     }
 }
 
-extension StateLogRefusal {
+extension StateLogError {
     /// Returns `description` or, if the files belong to the workload's other consistency mode, instructions for converting them.
     func description(in kind: StateContents.Kind, other: StateGroup?) -> String {
         guard case .foreignGroup(_, let group) = self, group == other else { return description }
@@ -222,8 +222,8 @@ enum StateFile: Hashable {
 
     var name: String {
         switch self {
-        case .segment(let number): StateFile.segmentPrefix + StateFile.digits(number)
-        case .snapshot(let sequence): StateFile.snapshotPrefix + StateFile.digits(sequence)
+        case .segment(let number): StateFile.segmentPrefix + StateFile.hexDigits(number)
+        case .snapshot(let sequence): StateFile.snapshotPrefix + StateFile.hexDigits(sequence)
         case .clean: "clean"
         case .spare: "spare"
         case .unfinishedSnapshot: "snapshot.tmp"
@@ -240,9 +240,9 @@ enum StateFile: Hashable {
         case "snapshot.tmp": self = .unfinishedSnapshot
         case "clean.tmp": self = .unfinishedClean
         default:
-            if let number = StateFile.number(name, behind: StateFile.segmentPrefix) {
+            if let number = StateFile.parseNumber(name, behind: StateFile.segmentPrefix) {
                 self = .segment(number)
-            } else if let sequence = StateFile.number(name, behind: StateFile.snapshotPrefix) {
+            } else if let sequence = StateFile.parseNumber(name, behind: StateFile.snapshotPrefix) {
                 self = .snapshot(sequence)
             } else if name.hasPrefix(StateFile.damagedPrefix) {
                 self = .damaged(String(name.dropFirst(StateFile.damagedPrefix.count)))
@@ -252,15 +252,15 @@ enum StateFile: Hashable {
         }
     }
 
-    private static func digits(_ number: UInt64) -> String {
+    private static func hexDigits(_ number: UInt64) -> String {
         let text = String(number, radix: 16)
         return String(repeating: "0", count: 16 - text.count) + text
     }
 
-    private static func number(_ name: String, behind prefix: String) -> UInt64? {
+    private static func parseNumber(_ name: String, behind prefix: String) -> UInt64? {
         guard name.hasPrefix(prefix), name.utf8.count == prefix.utf8.count + 16 else { return nil }
         let digits = name.dropFirst(prefix.count)
-        guard let number = UInt64(digits, radix: 16), self.digits(number) == digits else { return nil }
+        guard let number = UInt64(digits, radix: 16), self.hexDigits(number) == digits else { return nil }
         return number
     }
 }

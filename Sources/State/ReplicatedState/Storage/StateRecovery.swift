@@ -20,10 +20,10 @@
 import Primitives
 
 struct StateRecovery {
-    enum Next {
+    enum NextAction {
         case perform([DiskOperation])
-        case opened(Recovered, StateLogOpening)
-        case refused(StateLogRefusal)
+        case opened(Recovered, StateLogOpenResult)
+        case refused(StateLogError)
     }
 
     /// The state from which the writer continues.
@@ -48,7 +48,7 @@ struct StateRecovery {
         case finishing
     }
 
-    private struct Entry {
+    private struct SegmentFile {
         var number: UInt64
         var segment: StateSegment?
         var file: String { StateFile.segment(number).name }
@@ -59,7 +59,7 @@ struct StateRecovery {
     private var sizes: [String: Int] = [:]
     private var unreadable: Set<String> = []
     private var marker: StateHeader?
-    private var entries: [Entry] = []
+    private var entries: [SegmentFile] = []
     /// The index in `entries` of the segment being read.
     private var index = 0
     /// The snapshots not yet used or rejected, with their sequence numbers and headers, oldest first.
@@ -77,36 +77,38 @@ struct StateRecovery {
     mutating func begin() -> [DiskOperation] { [.list] }
 
     /// Advances recovery with the outcome of the most recently requested disk job.
-    mutating func advance(_ outcome: DiskOutcome, _ effects: inout [StateLogEffect]) -> Next {
-        if let failure = outcome.failure { return fail(failure, at: outcome.answers.count, &effects) }
+    mutating func advance(_ outcome: DiskOutcome, _ effects: inout [StateLogEffect]) -> NextAction {
+        if let failure = outcome.failure {
+            return handleDiskFailure(failure, at: outcome.answers.count, &effects)
+        }
         switch step {
         case .listing: return readHeaders(of: outcome.answers)
         case .headers(let files):
-            if let refusal = sort(files, outcome.answers) { return .refused(refusal) }
+            if let refusal = classifyFiles(files, outcome.answers) { return .refused(refusal) }
             return readSnapshot(&effects)
         case .snapshot(var reader, let chunks):
             _ = reader.add(outcome.lastBytes)
-            return goOn(reader, chunks: chunks, &effects)
+            return continueReading(reader, chunks: chunks, &effects)
         case .segment(var reader, let cursor, let limit):
             let taken = reader.add(outcome.lastBytes)
             var writes: [DiskOperation] = []
-            if rewrites, !taken.bytes.isEmpty {
+            if rewritesCurrentSegment, !taken.bytes.isEmpty {
                 writes = [.write(file: reader.file, offset: taken.offset, taken.bytes)]
             }
-            return goOn(reader, cursor: cursor, limit: limit, writes, &effects)
+            return continueReading(reader, cursor: cursor, limit: limit, writes, &effects)
         case .tail(var scan):
             scan.add(outcome.lastBytes)
-            return goOn(scan)
-        case .finishing: return .opened(found, opening)
+            return continueReading(scan)
+        case .finishing: return .opened(found, openResult)
         }
     }
 
     /// Whether the current segment is rewritten as it is read. This applies to the last segment, unless a clean shutdown marker
     /// shows that it was synced.
-    private var rewrites: Bool { marker == nil && index == entries.count - 1 }
+    private var rewritesCurrentSegment: Bool { marker == nil && index == entries.count - 1 }
 
-    private var opening: StateLogOpening {
-        StateLogOpening(
+    private var openResult: StateLogOpenResult {
+        StateLogOpenResult(
             isNew: entries.isEmpty && found.snapshot == 0 && damage == nil && snapshotDamage == nil,
             isClean: marker != nil && damage == nil, last: found.next - 1, tornBytes: tornBytes,
             damage: damage)
@@ -116,7 +118,7 @@ struct StateRecovery {
 // MARK: - Scanning the directory
 
 extension StateRecovery {
-    private mutating func readHeaders(of answers: [DiskAnswer]) -> Next {
+    private mutating func readHeaders(of answers: [DiskAnswer]) -> NextAction {
         if case .files(let files)? = answers.first {
             for file in files { sizes[file.name] = file.size }
         }
@@ -131,7 +133,7 @@ extension StateRecovery {
     }
 
     /// Classifies the directory's files by name and header. Names have equal length, so sorting them also sorts by number.
-    private mutating func sort(_ files: [StateFile], _ answers: [DiskAnswer]) -> StateLogRefusal? {
+    private mutating func classifyFiles(_ files: [StateFile], _ answers: [DiskAnswer]) -> StateLogError? {
         var headers: [String: StateHeader] = [:]
         for (file, answer) in zip(files, answers) {
             guard case .bytes(let bytes) = answer, let header = StateHeader(bytes) else { continue }
@@ -145,7 +147,8 @@ extension StateRecovery {
             switch StateFile(name: name) {
             case .segment(let number)?:
                 let isOwn = header?.kind == .segment && header?.number == number
-                entries.append(Entry(number: number, segment: isOwn ? header.map(StateSegment.init) : nil))
+                entries.append(
+                    SegmentFile(number: number, segment: isOwn ? header.map(StateSegment.init) : nil))
                 found.highestNumber = max(found.highestNumber, number)
             case .snapshot(let sequence)?:
                 let isOwn = header?.kind == .snapshot && header?.sequence == sequence
@@ -165,17 +168,17 @@ extension StateRecovery {
     }
 
     /// Handles a failed disk operation. A read error is treated like damage at that position in the file.
-    private mutating func fail(
+    private mutating func handleDiskFailure(
         _ failure: DiskFailure, at operation: Int, _ effects: inout [StateLogEffect]
-    ) -> Next {
+    ) -> NextAction {
         guard failure.kind != .barred, failure.kind != .exhausted else { return .refused(.disk(failure)) }
         switch step {
         case .headers(let files) where operation < files.count:
             unreadable.insert(files[operation].name)
             return readHeaders(of: [])
-        case .snapshot(let reader, _): return giveUpSnapshot(reader.offset, failure.detail, &effects)
-        case .segment(let reader, let cursor, _) where !rewrites:
-            return giveUp(reader.file, reader.offset, cursor, failure.detail)
+        case .snapshot(let reader, _): return rejectSnapshot(reader.offset, failure.detail, &effects)
+        case .segment(let reader, let cursor, _) where !rewritesCurrentSegment:
+            return handleDamage(reader.file, reader.offset, cursor, failure.detail)
         case .listing, .headers, .segment, .tail, .finishing: return .refused(.disk(failure))
         }
     }
@@ -184,20 +187,20 @@ extension StateRecovery {
 // MARK: - Snapshots
 
 extension StateRecovery {
-    private mutating func readSnapshot(_ effects: inout [StateLogEffect]) -> Next {
+    private mutating func readSnapshot(_ effects: inout [StateLogEffect]) -> NextAction {
         guard let newest = snapshots.last else { return readLog(&effects) }
         let file = StateFile.snapshot(newest.sequence).name
         guard let header = newest.header else {
-            return giveUpSnapshot(0, "invalid header", &effects)
+            return rejectSnapshot(0, "invalid header", &effects)
         }
         let reader = FrameReader(
             file: file, seed: header.seed, from: StateHeader.bytes, to: sizes[file] ?? 0)
-        return goOn(reader, chunks: 0, &effects)
+        return continueReading(reader, chunks: 0, &effects)
     }
 
-    private mutating func goOn(
+    private mutating func continueReading(
         _ reader: FrameReader, chunks: UInt64, _ effects: inout [StateLogEffect]
-    ) -> Next {
+    ) -> NextAction {
         var reader = reader
         var chunks = chunks
         while true {
@@ -207,7 +210,7 @@ extension StateRecovery {
                 chunks += 1
             case .frame(let frame):
                 guard frame.type == StateFrame.endType, reader.offset == reader.end else {
-                    return giveUpSnapshot(reader.offset, "missing or misplaced end marker", &effects)
+                    return rejectSnapshot(reader.offset, "missing or misplaced end marker", &effects)
                 }
                 let sequence = snapshots.removeLast().sequence
                 found.snapshot = sequence
@@ -217,17 +220,17 @@ extension StateRecovery {
                 return readLog(&effects)
             case .needsMore:
                 step = .snapshot(reader, chunks: chunks)
-                return .perform([reader.read])
+                return .perform([reader.nextReadOperation])
             case .invalid, .end:
-                return giveUpSnapshot(reader.offset, "chunk \(chunks) isn't valid", &effects)
+                return rejectSnapshot(reader.offset, "chunk \(chunks) isn't valid", &effects)
             }
         }
     }
 
     /// Rejects a damaged snapshot and tries the next older one, which suffices if the log still reaches back to it.
-    private mutating func giveUpSnapshot(
+    private mutating func rejectSnapshot(
         _ offset: Int, _ reason: String, _ effects: inout [StateLogEffect]
-    ) -> Next {
+    ) -> NextAction {
         let sequence = snapshots.removeLast().sequence
         let file = StateFile.snapshot(sequence).name
         let damage = StateDamage(file: file, offset: offset, sequence: sequence, reason: reason)
@@ -241,7 +244,7 @@ extension StateRecovery {
 // MARK: - Reading segments
 
 extension StateRecovery {
-    private mutating func readLog(_ effects: inout [StateLogEffect]) -> Next {
+    private mutating func readLog(_ effects: inout [StateLogEffect]) -> NextAction {
         while index < entries.count {
             let following = entries[(index + 1)...].lazy.compactMap(\.segment).first?.first
             if let following, following <= found.next {
@@ -250,28 +253,29 @@ extension StateRecovery {
             }
             let entry = entries[index]
             guard let segment = entry.segment else {
-                return giveUp(entry.file, 0, found.next, "invalid header")
+                return handleDamage(entry.file, 0, found.next, "invalid header")
             }
             guard segment.first <= found.next else {
-                return giveUp(entry.file, 0, found.next, "the records before \(segment.first) are missing")
+                return handleDamage(
+                    entry.file, 0, found.next, "the records before \(segment.first) are missing")
             }
             return readSegment(segment, limit: following, &effects)
         }
-        if let snapshotDamage, found.snapshot == 0, entries.isEmpty { return giveUp(snapshotDamage) }
+        if let snapshotDamage, found.snapshot == 0, entries.isEmpty { return handleDamage(snapshotDamage) }
         if entries.isEmpty, found.snapshot > 0, marker?.number != 0 {
-            return giveUp(StateFile.segmentPrefix, 0, found.next, "the log has no segments")
+            return handleDamage(StateFile.segmentPrefix, 0, found.next, "the log has no segments")
         }
         return finish()
     }
 
     private mutating func readSegment(
         _ segment: StateSegment, limit: UInt64?, _ effects: inout [StateLogEffect]
-    ) -> Next {
+    ) -> NextAction {
         let isLast = index == entries.count - 1
         var end = sizes[segment.file] ?? 0
         if isLast, let marker {
             guard marker.number == segment.number, Int(clamping: marker.size) <= end else {
-                return giveUp(
+                return handleDamage(
                     segment.file, end, found.next, "the log previously extended to segment \(marker.number)")
             }
             end = Int(clamping: marker.size)
@@ -279,19 +283,19 @@ extension StateRecovery {
         let reader = FrameReader(
             file: segment.file, seed: segment.seed, from: StateSegment.sectorBytes, to: end)
         var writes: [DiskOperation] = []
-        if rewrites {
+        if rewritesCurrentSegment {
             let header = StateHeader(
                 kind: .segment, size: UInt64(segment.size), group: configuration.group,
                 number: segment.number, sequence: segment.first)
             writes = [.write(file: segment.file, offset: 0, header.encoded())]
         }
-        return goOn(reader, cursor: segment.first, limit: limit, writes, &effects)
+        return continueReading(reader, cursor: segment.first, limit: limit, writes, &effects)
     }
 
-    private mutating func goOn(
+    private mutating func continueReading(
         _ reader: FrameReader, cursor: UInt64, limit: UInt64?, _ writes: [DiskOperation],
         _ effects: inout [StateLogEffect]
-    ) -> Next {
+    ) -> NextAction {
         var reader = reader
         var cursor = cursor
         while cursor != limit {
@@ -304,7 +308,7 @@ extension StateRecovery {
                 cursor &+= 1
             case .needsMore:
                 step = .segment(reader, cursor: cursor, limit: limit)
-                return .perform(writes + [reader.read])
+                return .perform(writes + [reader.nextReadOperation])
             case .invalid, .end:
                 return endSegment(reader, cursor: cursor, writes, &effects)
             }
@@ -317,17 +321,17 @@ extension StateRecovery {
     /// exists, and otherwise may be the end of the log.
     private mutating func endSegment(
         _ reader: FrameReader, cursor: UInt64, _ writes: [DiskOperation], _ effects: inout [StateLogEffect]
-    ) -> Next {
+    ) -> NextAction {
         guard index == entries.count - 1 else {
             if entries[index + 1].segment == nil {
-                return giveUp(entries[index + 1].file, 0, cursor, "invalid header")
+                return handleDamage(entries[index + 1].file, 0, cursor, "invalid header")
             }
-            return giveUp(reader.file, reader.offset, cursor, "the record isn't valid")
+            return handleDamage(reader.file, reader.offset, cursor, "the record isn't valid")
         }
         found.end = cursor == found.next ? reader.offset : nil
         if let marker {
             guard marker.sequence == cursor &- 1, reader.offset == reader.end else {
-                return giveUp(
+                return handleDamage(
                     reader.file, reader.offset, cursor,
                     "the log was closed cleanly after record \(marker.sequence)")
             }
@@ -340,17 +344,17 @@ extension StateRecovery {
         let scan = TailScan(
             file: reader.file, seed: reader.seed, from: reader.offset, to: reader.end, missing: cursor)
         step = .tail(scan)
-        return .perform(writes + [scan.read])
+        return .perform(writes + [scan.nextReadOperation])
     }
 
-    private mutating func goOn(_ scan: TailScan) -> Next {
+    private mutating func continueReading(_ scan: TailScan) -> NextAction {
         var scan = scan
         switch scan.next() {
         case .needsMore:
             step = .tail(scan)
-            return .perform([scan.read])
+            return .perform([scan.nextReadOperation])
         case .corrupt(let frame, let offset):
-            return giveUp(
+            return handleDamage(
                 scan.file, scan.from, scan.missing,
                 "record \(frame.sequence), at byte \(offset), was written after the"
                     + " damaged record was synced")
@@ -358,13 +362,13 @@ extension StateRecovery {
             tornBytes = deadEnd - scan.from
             // Zero the invalid frame too, so that it can't turn valid later, as it could after a faulty read.
             let end = min(max(deadEnd, scan.from + StateFrame.headBytes), sizes[scan.file] ?? 0)
-            repairs += zeros(scan.file, from: scan.from, to: end)
+            repairs += zeroingWrites(scan.file, from: scan.from, to: end)
             repairs.append(.sync(file: scan.file))
             return finish()
         }
     }
 
-    private func zeros(_ file: String, from: Int, to end: Int) -> [DiskOperation] {
+    private func zeroingWrites(_ file: String, from: Int, to end: Int) -> [DiskOperation] {
         stride(from: from, to: end, by: Limits.stateReadBytes).map { offset in
             let count = min(Limits.stateReadBytes, end - offset)
             return .write(file: file, offset: offset, [UInt8](repeating: 0, count: count))
@@ -375,17 +379,17 @@ extension StateRecovery {
 // MARK: - Finishing recovery
 
 extension StateRecovery {
-    private mutating func giveUp(
+    private mutating func handleDamage(
         _ file: String, _ offset: Int, _ sequence: UInt64, _ reason: String
-    ) -> Next {
-        giveUp(
+    ) -> NextAction {
+        handleDamage(
             snapshotDamage
                 ?? StateDamage(
                     file: file, offset: offset, sequence: max(sequence, found.next), reason: reason))
     }
 
     /// Refuses to open; or, if repair was requested, keeps the records before the damage.
-    private mutating func giveUp(_ damage: StateDamage) -> Next {
+    private mutating func handleDamage(_ damage: StateDamage) -> NextAction {
         guard configuration.repair == .keepPrefix else { return .refused(.damaged(damage)) }
         self.damage = damage
         // Keep the current segment if it may have records before the damage.
@@ -397,7 +401,7 @@ extension StateRecovery {
         return finish()
     }
 
-    private mutating func finish() -> Next {
+    private mutating func finish() -> NextAction {
         found.segments = entries.compactMap(\.segment)
         // Rename segments with unreadable headers too. A newer snapshot or segment supersedes them, so they aren't needed.
         damagedFiles += entries.filter { $0.segment == nil }.map(\.file)

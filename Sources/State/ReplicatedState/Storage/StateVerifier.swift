@@ -18,8 +18,8 @@ package struct StateReport: Hashable, Sendable {
     package var others: [String] = []
     package var wasClosedInOrder = false
     /// The reason why the log doesn't open; nil if it opens.
-    package var refusal: StateLogRefusal?
-    package var opening: StateLogOpening?
+    package var refusal: StateLogError?
+    package var opening: StateLogOpenResult?
 }
 
 /// A log's records, and the snapshot before them.
@@ -58,21 +58,21 @@ package struct StateVerifier {
         var verifier = StateVerifier(perform)
         guard case .files(let files) = try perform(.list) else { return verifier.report }
         for file in files.sorted(by: { $0.name < $1.name }) { verifier.verify(file) }
-        if let group = verifier.report.group { verifier.rehearse(group) }
+        if let group = verifier.report.group { verifier.dryRunRecovery(group) }
         return verifier.report
     }
 
     /// Reads the contents for an export, without changing any file.
     package static func contents(
         _ perform: @escaping (DiskOperation) throws(DiskFailure) -> DiskAnswer
-    ) throws(StateLogRefusal) -> StateContents {
+    ) throws(StateLogError) -> StateContents {
         let report: StateReport
         do { report = try StateVerifier.report(perform) } catch { throw .disk(error) }
         guard let group = report.group else {
             throw .disk(DiskFailure(.failed, detail: "the directory contains no state"))
         }
         var (verifier, contents) = (StateVerifier(perform), StateContents(group: group))
-        verifier.rehearse(group) { effect in
+        verifier.dryRunRecovery(group) { effect in
             switch effect {
             case .chunk(let chunk): contents.chunks.append(chunk)
             case .forget: contents = StateContents(group: group)
@@ -126,7 +126,7 @@ package struct StateVerifier {
                 if isEnded, reader.offset == reader.end { break }
                 continue
             case .needsMore:
-                if case .bytes(let bytes)? = try? perform(reader.read) {
+                if case .bytes(let bytes)? = try? perform(reader.nextReadOperation) {
                     _ = reader.add(bytes)
                     continue
                 }
@@ -143,17 +143,17 @@ package struct StateVerifier {
         } else if next > header.sequence {
             result.records = header.sequence...(next &- 1)
         }
-        if !isSnapshot, result.fault == nil { result.fault = fault(behind: reader, missing: next) }
+        if !isSnapshot, result.fault == nil { result.fault = tailFault(behind: reader, missing: next) }
     }
 
     /// Checks a segment's tail, and returns a description of any fault. Zeros and old data in a recycled segment aren't faults.
-    private func fault(behind reader: FrameReader, missing: UInt64) -> String? {
+    private func tailFault(behind reader: FrameReader, missing: UInt64) -> String? {
         var scan = TailScan(
             file: reader.file, seed: reader.seed, from: reader.offset, to: reader.end, missing: missing)
         while true {
             switch scan.next() {
             case .needsMore:
-                guard case .bytes(let bytes)? = try? perform(scan.read) else {
+                guard case .bytes(let bytes)? = try? perform(scan.nextReadOperation) else {
                     return "read error after byte \(reader.offset)"
                 }
                 scan.add(bytes)
@@ -169,12 +169,12 @@ package struct StateVerifier {
     }
 
     /// Runs the sidecar's recovery as a dry run, skipping all operations that would change the disk.
-    private mutating func rehearse(_ group: StateGroup, _ visit: (StateLogEffect) -> Void = { _ in }) {
+    private mutating func dryRunRecovery(_ group: StateGroup, _ visit: (StateLogEffect) -> Void = { _ in }) {
         var recovery = StateRecovery(configuration: StateLogConfiguration(group: group))
         var effects: [StateLogEffect] = []
         var operations = recovery.begin()
         while true {
-            switch recovery.advance(readOnly(operations), &effects) {
+            switch recovery.advance(performReadsOnly(operations), &effects) {
             case .perform(let next): operations = next
             case .opened(_, let opening):
                 effects.forEach(visit)
@@ -189,7 +189,7 @@ package struct StateVerifier {
         }
     }
 
-    private func readOnly(_ operations: [DiskOperation]) -> DiskOutcome {
+    private func performReadsOnly(_ operations: [DiskOperation]) -> DiskOutcome {
         var outcome = DiskOutcome(job: DiskJobID(number: 0), answers: [])
         do {
             for operation in operations { outcome.answers.append(try answer(operation)) }

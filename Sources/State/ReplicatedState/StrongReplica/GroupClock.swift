@@ -14,9 +14,9 @@ struct GroupClock {
     static let tolerance: Int64 = 5_000
 
     /// Records the group's current time, as reported by the leader.
-    mutating func hear(_ time: WallTime, at now: Now) { heard = (time, now.monotonic) }
+    mutating func synchronize(_ time: WallTime, at now: Now) { heard = (time, now.monotonic) }
 
-    func now(_ now: Now) -> Now {
+    func groupTime(_ now: Now) -> Now {
         guard let heard else { return now }
         let time = heard.time + (now.monotonic - heard.at)
         let (difference, over) = now.wall.milliseconds.subtractingReportingOverflow(time.milliseconds)

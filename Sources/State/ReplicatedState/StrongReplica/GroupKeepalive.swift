@@ -31,7 +31,7 @@ package struct GroupKeepalive: Sendable {
             isLeading
             ? .appendEntries(.init(previous: RaftPosition(), leaderCommit: 0, round: 0, entries: []))
             : .appendEntriesReply(.init(round: 0, outcome: .matches(0)))
-        let message = StrongReplica.part(
+        let message = StrongReplica.encodePart(
             [RaftMessage(term: term, body).framed], hasMore: false, at: time + (now - since))
         return peers.map { ($0, message) }
     }
@@ -39,7 +39,7 @@ package struct GroupKeepalive: Sendable {
 
 extension StrongReplica {
     /// Passes the current keepalive to the owner. Called before any work that may take long.
-    mutating func leavePulse(at now: Now) {
+    mutating func publishKeepalive(at now: Now) {
         guard let giveAway = pulseGiven, let core else { return }
         let term = core.hardState.currentTerm
         let leader = core.leader
@@ -50,20 +50,20 @@ extension StrongReplica {
         let heard = peers.filter { $0.node != nil && (core.isLeader || $0.node == leader) }
         let pulse = GroupKeepalive(
             term: term, isLeading: core.isLeader, peers: leader == nil ? [] : heard.map(\.instance),
-            time: clock.now(now).wall, since: now.monotonic, heartbeat: settings.core.heartbeatInterval)
+            time: clock.groupTime(now).wall, since: now.monotonic, heartbeat: settings.core.heartbeatInterval)
         self.pulse = pulse
         giveAway(pulse)
     }
 
     /// Withdraws the keepalive, so that no peer relies on this replica.
-    mutating func endPulse() {
+    mutating func withdrawKeepalive() {
         pulse = nil
         pulseGiven?(nil)
     }
 
     /// Returns whether peer timeouts may be checked in this turn. After a long command it returns false, so that the messages
     /// that arrived meanwhile are read first.
-    mutating func hasHeardOthers(at now: Now) -> Bool {
+    mutating func mayCheckPeerTimeouts(at now: Now) -> Bool {
         let isLate = lastTurn.map { $0 + settings.core.heartbeatInterval * 2 <= now.monotonic } ?? false
         lastTurn = now.monotonic
         // Don't skip two turns in a row, so that peers time out eventually even if every turn is slow.

@@ -9,15 +9,15 @@ struct GroupRequest: Hashable, Sendable {
 
     /// The last log entry that the sender had applied. Its clients' WATCHes haven't seen later changes.
     var seen: UInt64
-    var calls: [GroupCalls]
+    var calls: [ForwardedCalls]
 
-    init(seen: UInt64, calls: [GroupCalls]) {
+    init(seen: UInt64, calls: [ForwardedCalls]) {
         self.seen = seen
         self.calls = calls
     }
 
     /// Whether the request contains a transaction with watched keys.
-    var isWatching: Bool {
+    var hasWatchedKeys: Bool {
         calls.contains { client in client.calls.contains { $0.transaction != nil && !$0.words.isEmpty } }
     }
 
@@ -32,15 +32,15 @@ struct GroupRequest: Hashable, Sendable {
 
     init(encoded bytes: [UInt8]) throws(CompactError) {
         var reader = try CompactReader(bytes, version: GroupRequest.version)
-        seen = try reader.index()
+        seen = try reader.readLogIndex()
         calls = []
         for _ in 0..<(try reader.count(of: "clients", least: 3)) {
-            calls.append(try GroupCalls(from: &reader))
+            calls.append(try ForwardedCalls(from: &reader))
         }
-        try reader.finish()
+        try reader.requireEnd()
     }
 
-    static func encoded(_ answers: [GroupAnswer]) -> [UInt8] {
+    static func encoded(_ answers: [ForwardedCallsReply]) -> [UInt8] {
         var out = CompactWriter()
         out.byte(version)
         out.unsigned(UInt64(answers.count))
@@ -48,13 +48,13 @@ struct GroupRequest: Hashable, Sendable {
         return out.bytes
     }
 
-    static func answers(_ bytes: [UInt8]) throws(CompactError) -> [GroupAnswer] {
+    static func decodeAnswers(_ bytes: [UInt8]) throws(CompactError) -> [ForwardedCallsReply] {
         var reader = try CompactReader(bytes, version: version)
-        var answers: [GroupAnswer] = []
+        var answers: [ForwardedCallsReply] = []
         for _ in 0..<(try reader.count(of: "answers", least: 3)) {
-            answers.append(try GroupAnswer(from: &reader))
+            answers.append(try ForwardedCallsReply(from: &reader))
         }
-        try reader.finish()
+        try reader.requireEnd()
         return answers
     }
 }
@@ -72,7 +72,7 @@ struct GroupChanges: Hashable, Sendable {
     }
 
     func encoded() -> [UInt8] {
-        var out = GroupChanges.head(time)
+        var out = GroupChanges.header(time)
         out.bytes += Mutation.encoded(mutations)
         return out.bytes
     }
@@ -80,10 +80,10 @@ struct GroupChanges: Hashable, Sendable {
     init(encoded bytes: [UInt8]) throws(CompactError) {
         var reader = try CompactReader(bytes, version: GroupChanges.version)
         time = WallTime(milliseconds: try reader.signed())
-        mutations = try Mutation.all(from: &reader)
+        mutations = try Mutation.decodeAll(from: &reader)
     }
 
-    private static func head(_ time: WallTime) -> CompactWriter {
+    private static func header(_ time: WallTime) -> CompactWriter {
         var out = CompactWriter()
         out.byte(version)
         out.signed(time.milliseconds)
@@ -92,7 +92,7 @@ struct GroupChanges: Hashable, Sendable {
 
     /// Encodes a whole keyspace incrementally, without building a second copy of it as mutations.
     static func snapshot(of keyspace: Keyspace, at time: WallTime) -> [UInt8] {
-        var out = head(time)
+        var out = header(time)
         var last: ByteString?
         keyspace.snapshot(atMost: Limits.stateChunkBytesMaximum) { piece in
             for mutation in piece { mutation.encode(into: &out, after: &last) }

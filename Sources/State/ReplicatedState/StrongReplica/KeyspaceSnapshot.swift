@@ -19,11 +19,12 @@ extension Keyspace {
         for (number, database) in databases.enumerated() {
             for index in 0..<database.items.count {
                 let entry = database.items[index]
-                Keyspace.snapshot(of: entry.value.value, Keyspace.stored(entry.key, in: number), add)
+                Keyspace.snapshot(of: entry.value.value, Keyspace.mutationKey(entry.key, in: number), add)
                 guard entry.value.expiry != Item.never else { continue }
                 add(
                     .setExpiry(
-                        Keyspace.stored(entry.key, in: number), WallTime(milliseconds: entry.value.expiry)))
+                        Keyspace.mutationKey(entry.key, in: number),
+                        WallTime(milliseconds: entry.value.expiry)))
             }
         }
         for mutation in catalog.snapshot { add(mutation) }
@@ -44,9 +45,11 @@ extension Keyspace {
             for entry in sorted.table.entries { add(.setScore(key, member: entry.key, entry.value)) }
         case .stream(let stream):
             for offset in 0..<stream.count {
-                add(.setEntry(key, id: stream[offset].id.bytes, StreamWords.packed(stream[offset].words)))
+                add(
+                    .setEntry(
+                        key, id: stream[offset].id.bytes, StreamEntryCoding.packed(stream[offset].words)))
             }
-            for mutation in stream.beyondEntries(of: key) { add(mutation) }
+            for mutation in stream.metadataMutations(of: key) { add(mutation) }
         }
     }
 }

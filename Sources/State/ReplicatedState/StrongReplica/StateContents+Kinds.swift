@@ -26,15 +26,17 @@ extension StateContents {
     ///   - seed: a random seed for hashing keys.
     ///   - hasUsers: false to omit the ACL users.
     /// - Throws: `StateUnreadable` if these contents can't be decoded.
-    package func begun(
+    package func converted(
         as kind: Kind, name: [UInt8], files: StateGroup, group: UInt64, at now: Now, seed: UInt64,
         hasUsers: Bool = true
     ) throws(StateUnreadable) -> StateContents {
         var keyspace = Keyspace(seed: seed)
-        keyspace.apply(try shown(at: now, seed: seed))
+        keyspace.apply(try visibleMutations(at: now, seed: seed))
         if !hasUsers {
             keyspace.apply(
-                keyspace.catalog.entries.keys.filter { Catalog.entry($0)?.kind == .user }.map { .delete($0) })
+                keyspace.catalog.entries.keys.filter { Catalog.parseKey($0)?.kind == .user }.map {
+                    .delete($0)
+                })
         }
         guard kind == .strong else {
             var shown: [Mutation] = []
@@ -44,7 +46,7 @@ extension StateContents {
         var persistentState = PersistentState()
         persistentState.hardState.group = group
         persistentState.snapshot.lastIncluded = RaftPosition(index: 1, term: 1)
-        persistentState.snapshot.members = RaftMembership(voters: [StrongReplica.node(named: name)])
+        persistentState.snapshot.members = RaftMembership(voters: [StrongReplica.nodeID(named: name)])
         persistentState.snapshot.state = GroupChanges.snapshot(of: keyspace, at: now.wall)
         var result = StateContents(group: files)
         var left = persistentState.encoded()[...]
@@ -55,9 +57,11 @@ extension StateContents {
         return result
     }
 
-    private func shown(at now: Now, seed: UInt64) throws(StateUnreadable) -> [Mutation] {
+    private func visibleMutations(at now: Now, seed: UInt64) throws(StateUnreadable) -> [Mutation] {
         let hash = SeededHash(k0: seed, k1: ~seed)
-        if kind == .eventual { return try store(ReplicaID(naming: [0], epoch: 0), hash, at: now).shown() }
+        if kind == .eventual {
+            return try recoveredStore(ReplicaID(naming: [0], epoch: 0), hash, at: now).visibleContents()
+        }
         do {
             let persistentState = try persistentState()
             var shown =
@@ -77,7 +81,7 @@ extension StateContents {
         var persistentState =
             chunks.isEmpty ? PersistentState() : try PersistentState(encoded: chunks.flatMap { $0 })
         for record in records {
-            guard persistentState.add(try RaftRecord(type: record.type, record.payload)) else {
+            guard persistentState.replay(try RaftRecord(type: record.type, record.payload)) else {
                 throw StateUnreadable(description: "the log's records are inconsistent")
             }
         }
@@ -85,7 +89,7 @@ extension StateContents {
     }
 
     /// The last position of the Raft log; the replica with the later position has more data. Nil if this isn't a readable Raft log.
-    package var end: RaftPosition? {
+    package var lastRaftPosition: RaftPosition? {
         guard kind == .strong, let persistentState = try? persistentState() else { return nil }
         let last = persistentState.snapshot.lastIncluded
         return RaftPosition(

@@ -13,7 +13,7 @@ struct BusyLeader {
     /// The time at which the leader no longer counts as busy. Each notice is valid for only a second, because the final one may
     /// be lost.
     var endsAt: MonotonicTime
-    var held: [GroupAsking] = []
+    var held: [RaftClientRequest] = []
 }
 
 extension GroupKeepalive {
@@ -21,14 +21,14 @@ extension GroupKeepalive {
     package func notices(ofScripts duration: MonotonicTime.Duration?) -> [(to: InstanceID, message: [UInt8])]
     {
         guard isLeading else { return [] }
-        var message: [UInt8] = [StrongReplica.Message.busy]
+        var message: [UInt8] = [StrongReplica.MessageKind.busy]
         if let duration { message.appendBigEndian(UInt32(clamping: duration.milliseconds)) }
         return peers.map { ($0, message) }
     }
 }
 
 extension StrongReplica {
-    mutating func take(busy message: [UInt8], from peerIndex: Int, at now: Now) {
+    mutating func handle(busy message: [UInt8], from peerIndex: Int, at now: Now) {
         guard let node = peers[peerIndex].node, node == core?.leader else { return }
         guard message.count >= 5 else {
             busyLeader?.endsAt = now.monotonic
@@ -42,7 +42,7 @@ extension StrongReplica {
     }
 
     /// Returns the requests that may be sent to the leader now. While the leader is busy, requests are held or answered BUSY.
-    mutating func passing(_ askings: [GroupAsking], at now: Now) -> [GroupAsking] {
+    mutating func sendableRequests(_ askings: [RaftClientRequest], at now: Now) -> [RaftClientRequest] {
         guard let busy = busyLeader else { return askings }
         guard now.monotonic < busy.endsAt, busy.node == core?.leader else {
             busyLeader = nil
@@ -57,7 +57,7 @@ extension StrongReplica {
             reading.sorted { $0.key < $1.key }.flatMap(\.value) + (busy.held + askings).map(\.client)
         busyLeader?.held = []
         reading = [:]
-        for client in clients { server.refuse(client, WaitingClients.refusal) }
+        for client in clients { server.failPendingRequests(client, WaitingClients.refusal) }
         return []
     }
 
@@ -66,7 +66,7 @@ extension StrongReplica {
     }
 }
 
-extension GroupAsking {
+extension RaftClientRequest {
     var client: ClientID {
         switch self {
         case .read(let client), .calls(let client, _): client

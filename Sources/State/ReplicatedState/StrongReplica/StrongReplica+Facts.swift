@@ -4,7 +4,7 @@ import Primitives
 
 /// A Raft group's statistics. They are copied before a request runs, because a command runs inside the server and can't access
 /// the replica.
-final class GroupFacts {
+final class RaftGroupStatistics {
     var leader: RaftNodeID?
     var own = RaftNodeID(0)
     var group: UInt64 = 0
@@ -58,7 +58,7 @@ extension RaftNodeID {
 }
 
 extension StrongReplica {
-    private mutating func noteFacts() {
+    private mutating func refreshStatistics() {
         guard areFactsOld, let core else { return }
         areFactsOld = false
         facts.own = core.id
@@ -66,28 +66,30 @@ extension StrongReplica {
         facts.term = core.hardState.currentTerm
         facts.members = core.members
         facts.connected = peers.compactMap(\.node).sorted()
-        (facts.last, facts.commit, facts.position) = (core.last.index, core.commitIndex, position)
+        (facts.last, facts.commit, facts.position) = (core.lastPosition.index, core.commitIndex, appliedIndex)
         facts.log = storage.status
     }
 
     // MARK: Clients
 
     /// Registers a new client connection. Returns nil if the connection limit is reached.
-    package mutating func accepted(from address: String, to local: String, at now: Now) -> ClientID? {
-        server.open(address: address, localAddress: local, now: clock.now(now))
+    package mutating func acceptClient(from address: String, to local: String, at now: Now) -> ClientID? {
+        server.open(address: address, localAddress: local, now: clock.groupTime(now))
     }
 
-    package mutating func received(_ bytes: UnsafeRawBufferPointer, from client: ClientID, at now: Now) {
-        noteFacts()
-        server.receive(bytes, from: client, now: clock.now(now))
+    package mutating func receive(_ bytes: UnsafeRawBufferPointer, from client: ClientID, at now: Now) {
+        refreshStatistics()
+        server.receive(bytes, from: client, now: clock.groupTime(now))
     }
 
-    package mutating func closed(_ client: ClientID, at now: Now) {
-        server.close(client, now: clock.now(now))
+    package mutating func handleClientClosed(_ client: ClientID, at now: Now) {
+        server.close(client, now: clock.groupTime(now))
     }
 
     /// Records that the client has stopped reading its replies, or has resumed.
-    package mutating func paused(_ client: ClientID, _ isPaused: Bool) { server.setPaused(client, isPaused) }
+    package mutating func setClientPaused(_ client: ClientID, _ isPaused: Bool) {
+        server.setPaused(client, isPaused)
+    }
 
     package mutating func wantsInput(from client: ClientID) -> Bool { server.wantsInput(client) }
 
@@ -97,11 +99,11 @@ extension StrongReplica {
     ) { server.takeOutput(visit) }
 
     /// Always false, because requests that arrive during a sync are batched into the next round anyway.
-    package var answersAwaitDisk: Bool { mutating get { false } }
-    package var wantsOutcomes: Bool { mutating get { true } }
+    package var repliesAwaitDiskSync: Bool { mutating get { false } }
+    package var needsDiskOutcomesNow: Bool { mutating get { true } }
 
     /// Sets the engine that runs the scripts of EVAL and related commands.
-    package mutating func use(_ engine: any ScriptEngine) {
+    package mutating func setScriptEngine(_ engine: any ScriptEngine) {
         hooks.scriptEngine = engine
         server.setHooks(hooks)
     }
@@ -110,14 +112,14 @@ extension StrongReplica {
     package var status: String {
         guard let core else { return "reads its log" }
         return
-            "\(phase), term \(core.hardState.currentTerm), leader \(core.leader?.text ?? "none"), entries \(core.last.index), "
-            + "committed \(core.commitIndex), applied \(position), voters \(core.members.voters.count), peers "
+            "\(phase), term \(core.hardState.currentTerm), leader \(core.leader?.text ?? "none"), entries \(core.lastPosition.index), "
+            + "committed \(core.commitIndex), applied \(appliedIndex), voters \(core.members.voters.count), peers "
             + "\(peers.count { $0.node != nil }) of \(peers.count), asked \(asked.count), reading \(reading.count), waiting "
             + "\(waiting.count), astray \(hasDiverged), save \(isSaveWanted), image \(isSnapshotWanted)"
     }
 
     /// A short description of the replica, for log messages.
     package var summary: String {
-        "replica \(StrongReplica.node(named: settings.name).text), entry \(position)"
+        "replica \(StrongReplica.nodeID(named: settings.name).text), entry \(appliedIndex)"
     }
 }

@@ -27,8 +27,8 @@ struct StrongPeer {
     var takesPieces = false
     /// The classes of keyspace events that the peer publishes.
     var events: KeyEventClasses = []
-    var lane = GroupLane()
-    var arrival = GroupArrival()
+    var lane = LargeMessageSender()
+    var arrival = LargeMessageReceiver()
 }
 
 /// The first message between two replicas.
@@ -57,8 +57,8 @@ struct GroupHello: Hashable {
         var out = CompactWriter()
         out.byte(GroupHello.version)
         out.byte((isGuest ? 1 : 0) | (isWitness ? 2 : 0) | (takesPieces ? 4 : 0) | (readsSummaries ? 64 : 0))
-        out.fixed(group)
-        out.fixed(node.number)
+        out.fixedUInt64(group)
+        out.fixedUInt64(node.number)
         out.unsigned(incarnation)
         out.unsigned(known)
         if let events { out.unsigned(UInt64(events)) }
@@ -74,8 +74,8 @@ struct GroupHello: Hashable {
         isWitness = flags & 2 != 0
         takesPieces = flags & 4 != 0
         readsSummaries = flags & 64 != 0
-        group = try reader.fixed()
-        node = RaftNodeID(try reader.fixed())
+        group = try reader.fixedUInt64()
+        node = RaftNodeID(try reader.fixedUInt64())
         incarnation = try reader.unsigned()
         known = try reader.unsigned()
         if reader.remaining > 0 { events = UInt16(truncatingIfNeeded: try reader.unsigned()) }
@@ -102,7 +102,7 @@ extension StrongReplica {
         peers.append(StrongPeer(instance: instance))
         arePeersNew = true
         sendHello(instance)
-        take(&out)
+        drainEffects(&out)
     }
 
     package mutating func replicaDown(_ instance: InstanceID, at now: Now, effects out: inout [Effect]) {
@@ -112,12 +112,12 @@ extension StrongReplica {
         if let node, !peers.contains(where: { $0.node == node }) {
             core?.peerDisconnected(node, at: now.monotonic)
         }
-        if isServing { turn(at: now) }
-        take(&out)
+        if isServing { processRaftEffects(at: now) }
+        drainEffects(&out)
     }
 
     /// Sends hellos to the peers that connected while the log was being read.
-    mutating func sendHelloEarly(at now: Now) { for peer in peers { sendHello(peer.instance) } }
+    mutating func sendHelloToEarlyPeers(at now: Now) { for peer in peers { sendHello(peer.instance) } }
 
     private mutating func sendHello(_ instance: InstanceID, known: UInt64 = 0) {
         guard let core else { return }
@@ -125,20 +125,20 @@ extension StrongReplica {
             group: core.hardState.group, node: core.id, incarnation: core.hardState.incarnation, known: known,
             isGuest: settings.isGuest, isWitness: settings.core.isWitness)
         hello.events = announcedEvents.rawValue
-        effects.append(.send([Message.hello] + hello.encoded(), to: instance))
+        effects.append(.send([MessageKind.hello] + hello.encoded(), to: instance))
     }
 
-    mutating func take(_ hello: GroupHello, from peerIndex: Int, at now: Now) {
+    mutating func handleHello(_ hello: GroupHello, from peerIndex: Int, at now: Now) {
         guard let core, !isOutdated else { return }
         let instance = peers[peerIndex].instance
         if hello.node == core.id {
-            return refuse(
+            return ignorePeer(
                 peerIndex, "it has the same name as this replica: one directory is a copy of the other"
             )
         }
         if hello.group != 0, core.hardState.group != 0, hello.group != core.hardState.group {
             peers[peerIndex].isForeign = true
-            return refuse(
+            return ignorePeer(
                 peerIndex,
                 "it belongs to another group of this workload (\(hexadecimal(hello.group)), local group"
                     + " \(hexadecimal(core.hardState.group))): export the state of either replica, move its"
@@ -154,13 +154,13 @@ extension StrongReplica {
         }
         if let known = incarnations[hello.node], hello.incarnation < known {
             sendHello(instance, known: known)
-            return refuse(peerIndex, "its directory is older than its earlier messages")
+            return ignorePeer(peerIndex, "its directory is older than its earlier messages")
         }
         // Detect a restart by the incarnation, because the peer may have restarted without its session being seen to close.
         let isRestarted =
             incarnations.updateValue(hello.incarnation, forKey: hello.node) != hello.incarnation
         if hello.isGuest {
-            self.core?.holdBack(hello.node, until: now.monotonic + Limits.groupGuestTimeout)
+            self.core?.delayPromotion(hello.node, until: now.monotonic + Limits.groupGuestTimeout)
         }
         let isNew = peers[peerIndex].node == nil || isRestarted
         peers[peerIndex].node = hello.node
@@ -185,20 +185,20 @@ extension StrongReplica {
     }
 
     /// Sends new hellos to the peers if a client has changed which events this replica publishes.
-    mutating func sendHelloAgain() {
+    mutating func announceEventsIfChanged() {
         guard server.keyspace.settings.events != announcedEvents else { return }
         announcedEvents = server.keyspace.settings.events
         for peer in peers { sendHello(peer.instance) }
     }
 
     /// Records which events the peers need and which features they lack. Called before the leader executes a request.
-    mutating func noteNeeds() {
+    mutating func updatePeerRequirements() {
         var (events, hasOlder): (KeyEventClasses, Bool) = ([], false)
         for peer in peers where !peer.events.isDisjoint(with: [.keyspace, .keyevent]) {
             events.formUnion(peer.events)
         }
         for node in older
-        where core?.members.all.contains(node) == true || peers.contains(where: { $0.node == node }) {
+        where core?.members.allMembers.contains(node) == true || peers.contains(where: { $0.node == node }) {
             hasOlder = true
         }
         server.keyspace.strong.wantedEvents = events
@@ -207,19 +207,19 @@ extension StrongReplica {
 
     private func hexadecimal(_ number: UInt64) -> String { String(number, radix: 16) }
 
-    private mutating func refuse(_ peerIndex: Int, _ why: String) {
+    private mutating func ignorePeer(_ peerIndex: Int, _ why: String) {
         peers[peerIndex].node = nil
         effects.append(.log(.error, "ignoring replica \(peers[peerIndex].instance): \(why)"))
         facts.refused += 1
     }
 
     /// On the leader, adds connected replicas of this group that aren't members yet as learners.
-    mutating func welcome(at now: Now) {
+    mutating func addNewLearners(at now: Now) {
         guard let core, core.isLeader else { return }
         if chooseWitness(core.members, at: now) { return }
         let members = core.members
         let new = peers.filter { !$0.isLeaving && !$0.isWitness }.compactMap(\.node)
-            .filter { !members.all.contains($0) }
+            .filter { !members.allMembers.contains($0) }
         guard !new.isEmpty else { return }
         _ = self.core?.change(
             voters: members.voters, learners: members.learners + new, at: now.monotonic)

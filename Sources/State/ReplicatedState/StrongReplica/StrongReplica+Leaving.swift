@@ -12,24 +12,24 @@ import Primitives
 
 extension StrongReplica {
     /// Begins a clean shutdown. The `leads(false)` effect reports when the other replicas no longer need this one.
-    package mutating func leave(at now: Now, effects out: inout [Effect]) {
+    package mutating func beginShutdown(at now: Now, effects out: inout [Effect]) {
         guard isServing, let core, peers.contains(where: { $0.node != nil }) else {
             return out.append(.leads(false))
         }
         if core.isLeader {
             leavers.append(core.id)
         } else if let peerIndex = peers.firstIndex(where: { $0.node == core.leader }), core.leader != nil {
-            effects.append(.send([Message.leaving], to: peers[peerIndex].instance))
+            effects.append(.send([MessageKind.leaving], to: peers[peerIndex].instance))
         } else {
             effects.append(.leads(false))
         }
-        release(at: now)
-        turn(at: now)
+        releaseDepartingReplicas(at: now)
+        processRaftEffects(at: now)
         sendMessages(at: now)
-        take(&out)
+        drainEffects(&out)
     }
 
-    mutating func takeLeaving(from peerIndex: Int, at now: Now) {
+    mutating func handleLeaveNotice(from peerIndex: Int, at now: Now) {
         guard let node = peers[peerIndex].node, let core else { return }
         guard core.isLeader else {
             // On a follower, this message is the leader's permission to leave.
@@ -38,11 +38,11 @@ extension StrongReplica {
         }
         peers[peerIndex].isLeaving = true
         if !leavers.contains(node) { leavers.append(node) }
-        release(at: now)
+        releaseDepartingReplicas(at: now)
     }
 
     /// Lets the departing replicas exit, after changing the membership if the rest would otherwise lack a quorum.
-    mutating func release(at now: Now) {
+    mutating func releaseDepartingReplicas(at now: Now) {
         guard !leavers.isEmpty, let core else { return }
         guard core.isLeader else {
             leavers = []
@@ -68,7 +68,7 @@ extension StrongReplica {
             if node == core.id {
                 self.core?.transferLeadership(at: now.monotonic)
             } else if let peer = peers.first(where: { $0.node == node }) {
-                effects.append(.send([Message.leaving], to: peer.instance))
+                effects.append(.send([MessageKind.leaving], to: peer.instance))
             }
         }
         leavers = []

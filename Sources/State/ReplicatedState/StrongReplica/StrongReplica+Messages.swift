@@ -3,14 +3,14 @@
 // Theory of operation
 //
 //   The Raft messages of one event loop turn are batched per replica. A message that doesn't fit in a single part goes through
-//   that replica's queue for large messages (`GroupLane`). A replica of an earlier release doesn't support that. It receives each
+//   that replica's queue for large messages (`LargeMessageSender`). A replica of an earlier release doesn't support that. It receives each
 //   message in consecutive parts, and reassembles at most 100 MiB.
 
 import Primitives
 
 extension StrongReplica {
     /// The kinds of message, as given by the first byte. 2 is `StateReplica.Message.published`.
-    enum Message {
+    enum MessageKind {
         static let hello: UInt8 = 3
         /// A batch or part of Raft messages: one byte that is 1 if more follows and otherwise 0, the group's time (8 bytes), and
         /// the data.
@@ -30,32 +30,32 @@ extension StrongReplica {
     // MARK: Receiving
 
     /// Handles a message that another replica has emitted with its `send` effect.
-    package mutating func received(
+    package mutating func receive(
         _ message: [UInt8], from instance: InstanceID, at now: Now, effects out: inout [Effect]
     ) {
         guard core != nil, let kind = message.first,
             let peerIndex = peers.firstIndex(where: { $0.instance == instance })
         else { return }
         // While the log is being reloaded, only hello messages are handled.
-        guard isServing || kind == Message.hello else { return }
+        guard isServing || kind == MessageKind.hello else { return }
         switch kind {
-        case Message.hello:
+        case MessageKind.hello:
             if let hello = try? GroupHello(encoded: Array(message.dropFirst())) {
-                take(hello, from: peerIndex, at: now)
+                handleHello(hello, from: peerIndex, at: now)
             }
-        case Message.part: take(part: message, from: peerIndex, at: now)
-        case Message.piece: take(piece: message, from: peerIndex, at: now)
-        case Message.taken:
+        case MessageKind.part: receive(part: message, from: peerIndex, at: now)
+        case MessageKind.piece: receive(piece: message, from: peerIndex, at: now)
+        case MessageKind.taken:
             guard message.count >= 9 else { break }
-            peers[peerIndex].lane.took(
+            peers[peerIndex].lane.acknowledge(
                 message[1..<9].reduce(0) { $0 << 8 | UInt64($1) }, at: now.monotonic)
-        case Message.busy: take(busy: message, from: peerIndex, at: now)
-        case Message.leaving: takeLeaving(from: peerIndex, at: now)
-        case StateReplica.Message.published:
-            if let (channel, text) = PublishedMessages.read(message.dropFirst()) {
+        case MessageKind.busy: handle(busy: message, from: peerIndex, at: now)
+        case MessageKind.leaving: handleLeaveNotice(from: peerIndex, at: now)
+        case StateReplica.MessageKind.published:
+            if let (channel, text) = PublishedMessages.decode(message.dropFirst()) {
                 server.publish(text, to: channel)
             }
-        case StateReplica.Message.gossip:
+        case StateReplica.MessageKind.gossip:
             if peers[peerIndex].node == nil, facts.mismatchedPeers.insert(instance).inserted {
                 effects.append(
                     .log(
@@ -67,21 +67,21 @@ extension StrongReplica {
         default:
             effects.append(.log(.info, "unknown message kind \(kind) from replica \(instance)"))
         }
-        if isServing { turn(at: now) }
-        take(&out)
+        if isServing { processRaftEffects(at: now) }
+        drainEffects(&out)
     }
 
-    private mutating func take(part message: [UInt8], from peerIndex: Int, at now: Now) {
+    private mutating func receive(part message: [UInt8], from peerIndex: Int, at now: Now) {
         guard let node = peers[peerIndex].node, message.count >= 10 else { return }
         let time = message[2..<10].reduce(0) { $0 << 8 | UInt64($1) }
         if core?.leader == node, core?.isLeader == false {
-            clock.hear(WallTime(milliseconds: Int64(bitPattern: time)), at: now)
+            clock.synchronize(WallTime(milliseconds: Int64(bitPattern: time)), at: now)
         }
         peers[peerIndex].arriving += message[10...]
         guard message[1] == 0 else {
             if peers[peerIndex].arriving.count > Limits.raftMessageBytesMaximum {
                 peers[peerIndex].arriving = []
-                warnOfEndless(peerIndex)
+                logOversizedMessage(peerIndex)
             }
             return
         }
@@ -89,33 +89,33 @@ extension StrongReplica {
         peers[peerIndex].arriving = []
         do {
             while reader.remaining > 0 {
-                let bytes = try reader.take(try reader.count(of: "bytes"))
+                let bytes = try reader.readBytes(try reader.count(of: "bytes"))
                 core?.receive(try RaftMessage(encoded: bytes), from: node, at: now.monotonic)
             }
-        } catch { warn(of: error, from: node) }
+        } catch { logDecodingError(of: error, from: node) }
     }
 
-    private mutating func take(piece message: [UInt8], from peerIndex: Int, at now: Now) {
-        let outcome = peers[peerIndex].arrival.take(message)
+    private mutating func receive(piece message: [UInt8], from peerIndex: Int, at now: Now) {
+        let outcome = peers[peerIndex].arrival.receivePiece(message)
         if let answer = peers[peerIndex].arrival.acknowledgement() {
             effects.append(.send(answer, to: peers[peerIndex].instance))
         }
         guard let node = peers[peerIndex].node else { return }
         switch outcome {
         case .incomplete: break
-        case .endless: warnOfEndless(peerIndex)
+        case .endless: logOversizedMessage(peerIndex)
         case .complete(let bytes):
             do {
                 core?.receive(try RaftMessage(encoded: bytes), from: node, at: now.monotonic)
-            } catch { warn(of: error, from: node) }
+            } catch { logDecodingError(of: error, from: node) }
         }
     }
 
-    private mutating func warnOfEndless(_ peerIndex: Int) {
+    private mutating func logOversizedMessage(_ peerIndex: Int) {
         effects.append(.log(.error, "replica \(peers[peerIndex].instance) sent an unterminated message"))
     }
 
-    private mutating func warn(of error: CompactError, from node: RaftNodeID) {
+    private mutating func logDecodingError(of error: CompactError, from node: RaftNodeID) {
         let text =
             if case .unknown = error {
                 "cannot parse a message from replica \(node.text): \(error); update mesh"
@@ -132,7 +132,8 @@ extension StrongReplica {
         guard let peerIndex = peers.lastIndex(where: { $0.node == node }) else { return }
         guard peers[peerIndex].takesPieces else { return peers[peerIndex].leaving.append(message.framed) }
         let bytes = message.encoded()
-        if message.keepsOrder, bytes.count > Limits.groupPartBytes / 2 || !peers[peerIndex].lane.isEmpty {
+        if message.requiresOrdering, bytes.count > Limits.groupPartBytes / 2 || !peers[peerIndex].lane.isEmpty
+        {
             peers[peerIndex].lane.add(bytes, at: now.monotonic)
         } else {
             peers[peerIndex].leaving.append(RaftMessage.framed(bytes))
@@ -145,7 +146,7 @@ extension StrongReplica {
         var isCrowded = false
         for peerIndex in peers.indices {
             if !peers[peerIndex].leaving.isEmpty { sendParts(to: peerIndex, at: time) }
-            while let piece = peers[peerIndex].lane.next(at: now.monotonic) {
+            while let piece = peers[peerIndex].lane.nextPiece(at: now.monotonic) {
                 effects.append(.send(piece, to: peers[peerIndex].instance))
             }
             isCrowded = isCrowded || peers[peerIndex].lane.waiting > 0
@@ -163,24 +164,24 @@ extension StrongReplica {
         var size = 0
         for message in messages {
             if size + message.count > Limits.groupPartBytes, !small.isEmpty {
-                effects.append(.send(StrongReplica.part(small, hasMore: false, at: time), to: instance))
+                effects.append(.send(StrongReplica.encodePart(small, hasMore: false, at: time), to: instance))
                 small = []
                 size = 0
             }
             var rest = message[...]
             while rest.count > Limits.groupPartBytes {
                 let part = Array(rest.prefix(Limits.groupPartBytes))
-                effects.append(.send(StrongReplica.part([part], hasMore: true, at: time), to: instance))
+                effects.append(.send(StrongReplica.encodePart([part], hasMore: true, at: time), to: instance))
                 rest = rest.dropFirst(Limits.groupPartBytes)
             }
             small.append(Array(rest))
             size += rest.count
         }
-        effects.append(.send(StrongReplica.part(small, hasMore: false, at: time), to: instance))
+        effects.append(.send(StrongReplica.encodePart(small, hasMore: false, at: time), to: instance))
     }
 
-    static func part(_ messages: [[UInt8]], hasMore: Bool, at time: WallTime) -> [UInt8] {
-        var part = [Message.part, hasMore ? 1 : 0]
+    static func encodePart(_ messages: [[UInt8]], hasMore: Bool, at time: WallTime) -> [UInt8] {
+        var part = [MessageKind.part, hasMore ? 1 : 0]
         part.reserveCapacity(messages.reduce(10) { $0 + $1.count })
         part.appendBigEndian(UInt64(bitPattern: time.milliseconds))
         for message in messages { part += message }
@@ -189,12 +190,12 @@ extension StrongReplica {
 
     // MARK: Published messages
 
-    package mutating func hear(_ text: ByteString, on channel: ByteString) {
+    package mutating func deliverPublished(_ text: ByteString, on channel: ByteString) {
         if isServing { server.publish(text, to: channel) }
     }
 
     /// Forwards locally published messages to the other replicas' subscribers. Unreachable replicas miss them.
-    mutating func sendPublished() {
+    mutating func forwardPublishedMessages() {
         guard !published.messages.isEmpty else { return }
         defer { published.messages.removeAll(keepingCapacity: true) }
         for (channel, text) in published.messages {
@@ -223,7 +224,7 @@ extension RaftMessage {
     }
 
     /// Whether the message must not overtake earlier ones, because it would then have to be sent again.
-    fileprivate var keepsOrder: Bool {
+    fileprivate var requiresOrdering: Bool {
         switch body {
         case .appendEntries(let append): !append.entries.isEmpty
         case .request, .installSnapshot: true

@@ -7,18 +7,18 @@ extension StrongReplica {
 
     /// Submits the client requests queued since the last turn: the writes as batched requests to the leader, and the reads as one
     /// Raft read.
-    mutating func ask(at now: Now) {
-        let askings: [GroupAsking] = passing(server.takeAskings(), at: now)
-        guard !askings.isEmpty, !refuseInVain(askings, at: now) else { return }
+    mutating func submitClientRequests(at now: Now) {
+        let askings: [RaftClientRequest] = sendableRequests(server.takeRaftRequests(), at: now)
+        guard !askings.isEmpty, !rejectIfUnanswerable(askings, at: now) else { return }
         var callers: [ClientID] = []
         var readers: [ClientID] = []
-        var calls: [GroupCalls] = []
+        var calls: [ForwardedCalls] = []
         var bytes = 0
         for asking in askings {
             switch asking {
             case .read(let client): readers.append(client)
             case .calls(let client, let asked):
-                let size = asked.calls.reduce(16) { $0 + $1.bytes }
+                let size = asked.calls.reduce(16) { $0 + $1.approximateSize }
                 if bytes + size > Limits.groupRequestBytesMaximum, !calls.isEmpty {
                     submit(calls, callers)
                     calls = []
@@ -37,31 +37,34 @@ extension StrongReplica {
         core?.read(lastRead)
     }
 
-    private mutating func submit(_ calls: [GroupCalls], _ callers: [ClientID]) {
-        let request = GroupRequest(seen: position, calls: calls).encoded()
+    private mutating func submit(_ calls: [ForwardedCalls], _ callers: [ClientID]) {
+        let request = GroupRequest(seen: appliedIndex, calls: calls).encoded()
         if let number = core?.submit(request) { asked[number] = callers }
     }
 
     /// Delivers the answers to a request whose changes are committed and applied to the keyspace.
-    mutating func answered(_ number: UInt64, _ answer: [UInt8], at now: Now) {
+    mutating func deliverAnswers(_ number: UInt64, _ answer: [UInt8], at now: Now) {
         if number == endsKeys { endsKeys = nil }
         guard let callers = asked.removeValue(forKey: number) else { return }
-        let answers = (try? GroupRequest.answers(answer)) ?? []
-        let time = clock.now(now)
+        let answers = (try? GroupRequest.decodeAnswers(answer)) ?? []
+        let time = clock.groupTime(now)
         for (offset, caller) in callers.enumerated() {
             // For a missing answer, substitute one without replies, which the server treats as an error.
-            let answer = offset < answers.count ? answers[offset] : GroupAnswer(database: 0, replies: [])
-            server.answer(caller, answer, now: time)
+            let answer =
+                offset < answers.count ? answers[offset] : ForwardedCallsReply(database: 0, replies: [])
+            server.handleLeaderAnswer(caller, answer, now: time)
         }
     }
 
-    mutating func readable(_ ids: [UInt64], at now: Now) {
+    mutating func runReadyReads(_ ids: [UInt64], at now: Now) {
         guard !hasDiverged else {
             lateReads += ids
             return
         }
         for id in ids {
-            if let readers = reading.removeValue(forKey: id) { server.read(readers, now: clock.now(now)) }
+            if let readers = reading.removeValue(forKey: id) {
+                server.runPendingReads(readers, now: clock.groupTime(now))
+            }
         }
     }
 
@@ -78,30 +81,30 @@ extension StrongReplica {
     }
 
     mutating func run(_ tag: RaftRequestID, _ payload: [UInt8], at now: Now) {
-        let time = clock.now(now)
-        clock.hear(time.wall, at: now)
-        // Set `position` to the new entry's index now, because clients that are served meanwhile see its changes.
-        position = (core?.last.index ?? position) + 1
-        server.keyspace.large.isUnderstood = maySummarize
-        var answers: [GroupAnswer] = []
-        noteNeeds()
+        let time = clock.groupTime(now)
+        clock.synchronize(time.wall, at: now)
+        // Set `appliedIndex` to the new entry's index now, because clients that are served meanwhile see its changes.
+        appliedIndex = (core?.lastPosition.index ?? appliedIndex) + 1
+        server.keyspace.large.isUnderstood = allMembersReadSummaries
+        var answers: [ForwardedCallsReply] = []
+        updatePeerRequirements()
         if let request = try? GroupRequest(encoded: payload) {
             // Find the keys changed since the sender's last applied entry. Nil means unknown, which fails every transaction with
             // a WATCH.
-            let changed = request.isWatching ? core?.keys(changedBehind: request.seen) : []
+            let changed = request.hasWatchedKeys ? core?.keys(changedBehind: request.seen) : []
             for asked in request.calls {
                 answers.append(
                     server.execute(asked, now: time) { keys in
                         changed.map { changed in keys.contains { changed.contains($0) } } ?? true
                     })
             }
-            if request.calls.isEmpty { server.endKeys(now: time) }
+            if request.calls.isEmpty { server.expireKeysAsLeader(now: time) }
         }
         propose(tag, answers, at: time.wall)
     }
 
-    private mutating func propose(_ tag: RaftRequestID, _ answers: [GroupAnswer], at time: WallTime) {
-        noteSummaries(in: server.keyspace.mutations, at: position)
+    private mutating func propose(_ tag: RaftRequestID, _ answers: [ForwardedCallsReply], at time: WallTime) {
+        recordSummaryIndex(in: server.keyspace.mutations, at: appliedIndex)
         let changes = GroupChanges(time: time, mutations: server.takeMutations()).encoded()
         var answer = GroupRequest.encoded(answers)
         guard changes.count + answer.count <= Limits.groupEntryBytesMaximum else {
@@ -111,7 +114,7 @@ extension StrongReplica {
                 "ERR the request changes or returns more than \(Limits.groupEntryBytesMaximum) bytes: split"
                 + " it into several requests"
             let refusals = answers.map { answer in
-                GroupAnswer(
+                ForwardedCallsReply(
                     database: answer.database, replies: answer.replies.map { _ in Array("-\(text)\r\n".utf8) }
                 )
             }
@@ -125,25 +128,25 @@ extension StrongReplica {
     // MARK: Key expiry
 
     /// Submits a request that removes expired keys, if this replica is the leader and a key is due.
-    mutating func endKeys(at now: Now) {
-        guard endsKeys == nil, let time = nextEnd(at: now), time <= now.monotonic else { return }
-        let request = GroupRequest(seen: position, calls: []).encoded()
+    mutating func expireKeysIfDue(at now: Now) {
+        guard endsKeys == nil, let time = nextExpiryDeadline(at: now), time <= now.monotonic else { return }
+        let request = GroupRequest(seen: appliedIndex, calls: []).encoded()
         endsKeys = core?.submit(request)
     }
 
-    mutating func nextEnd(at now: Now) -> MonotonicTime? {
+    mutating func nextExpiryDeadline(at now: Now) -> MonotonicTime? {
         guard core?.isLeader == true, endsKeys == nil, let end = server.keyspace.nextExpiry else {
             return nil
         }
         // A key expires one millisecond after its expiry time.
-        let left = UInt64(clamping: end &+ 1 &- clock.now(now).wall.milliseconds)
+        let left = UInt64(clamping: end &+ 1 &- clock.groupTime(now).wall.milliseconds)
         return now.monotonic + .milliseconds(min(left, UInt64(Limits.stateExpiryCheckInterval.milliseconds)))
     }
 }
 
-extension GroupCalls.Call {
+extension ForwardedCalls.Call {
     /// The approximate size of the encoded call, in bytes.
-    var bytes: Int {
+    var approximateSize: Int {
         (transaction ?? []).reduce(words.reduce(16) { $0 + $1.count + 4 }) { sum, words in
             words.reduce(sum + 16) { $0 + $1.count + 4 }
         }
@@ -158,7 +161,7 @@ extension RaftCore {
         for entry in entries(after: index) {
             guard case .changes(_, let bytes, _) = entry.content, !bytes.isEmpty else { continue }
             guard let changes = try? GroupChanges(encoded: bytes) else { return nil }
-            for mutation in changes.mutations where !mutation.isOfConsumerGroup {
+            for mutation in changes.mutations where !mutation.changesConsumerGroup {
                 guard let key = mutation.key else { return nil }
                 keys.insert(key)
             }

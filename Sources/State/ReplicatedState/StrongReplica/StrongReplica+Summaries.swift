@@ -5,7 +5,7 @@
 // joins later receives a snapshot instead of the log up to the last such entry.
 import Primitives
 
-struct SummaryFacts {
+struct ChangeSummarySupport {
     /// The replicas whose last hello announced that they can decode change summaries.
     var readers: Set<RaftNodeID> = []
     /// The index of the last entry with a summary, and the last entry covered by the newest snapshot since startup.
@@ -17,13 +17,13 @@ struct SummaryFacts {
 extension StrongReplica {
     package mutating func takeJobs() -> [BackgroundJob] { server.keyspace.large.takeJobs() }
 
-    var maySummarize: Bool {
+    var allMembersReadSummaries: Bool {
         guard server.keyspace.large.isEnabled, let core else { return false }
-        return core.members.all.allSatisfy { $0 == core.id || summaries.readers.contains($0) }
+        return core.members.allMembers.allSatisfy { $0 == core.id || summaries.readers.contains($0) }
     }
 
     /// Records `index` as the last entry with a summary, if its `mutations` include a large change.
-    mutating func noteSummaries(in mutations: [Mutation], at index: UInt64) {
+    mutating func recordSummaryIndex(in mutations: [Mutation], at index: UInt64) {
         for case .large in mutations {
             summaries.last = index
             return
@@ -32,12 +32,12 @@ extension StrongReplica {
 
     /// Returns whether a message must be withheld because its receiver may be unable to decode its entries. If so, the log is
     /// compacted past them once a snapshot allows it, so that the receiver is sent a snapshot.
-    mutating func withholds(_ message: RaftMessage, from node: RaftNodeID) -> Bool {
+    mutating func withholdIfUnreadable(_ message: RaftMessage, from node: RaftNodeID) -> Bool {
         guard case .appendEntries(let append) = message.body, !append.entries.isEmpty,
             append.previous.index < summaries.last, !summaries.readers.contains(node),
             peers.contains(where: { $0.node == node })
         else { return false }
-        summaries.last = min(summaries.last, position)
+        summaries.last = min(summaries.last, appliedIndex)
         if summaries.saved >= summaries.last {
             core?.compact(through: summaries.last, keepsEntries: false)
         } else if !summaries.isSaving {

@@ -15,7 +15,7 @@
 //   **There is only one keyspace.** `position` is the last entry applied to it. On a follower that entry is committed; the leader
 //   is ahead. A client that has read an uncommitted change is answered once it is committed. A partitioned leader may have run
 //   requests that the others never receive. If its log is truncated below `position`, the keyspace is reloaded from disk
-//   (`reopen`), and the replica is silent meanwhile.
+//   (`beginReload`), and the replica is silent meanwhile.
 //
 //   **Snapshots**, for the local disk and for other replicas, hold only committed state. So a leader briefly delays requests
 //   until all its entries are committed.
@@ -57,7 +57,7 @@ package struct StrongReplica {
             self.seed = seed
             self.segmentBytes = segmentBytes
             core = RaftConfiguration(
-                id: StrongReplica.node(named: name), heartbeatInterval: .milliseconds(200),
+                id: StrongReplica.nodeID(named: name), heartbeatInterval: .milliseconds(200),
                 electionTimeout: .seconds(1),
                 votersMaximum: voters, batchBytes: Limits.groupBatchBytes, deferral: Limits.groupDeferralDelay
             )
@@ -82,7 +82,7 @@ package struct StrongReplica {
     var clock = GroupClock()
 
     /// The index of the last log entry applied to the keyspace.
-    package internal(set) var position: UInt64 {
+    package internal(set) var appliedIndex: UInt64 {
         get { server.position }
         set { server.position = newValue }
     }
@@ -105,7 +105,7 @@ package struct StrongReplica {
     /// The classes of keyspace events that this replica last announced to its peers.
     var announcedEvents: KeyEventClasses = []
     var installing: RaftSnapshot?
-    var summaries = SummaryFacts()
+    var summaries = ChangeSummarySupport()
     var isSaveWanted = false
     var isSnapshotWanted = false
     /// Whether the keyspace has changes that aren't in the log, for example after a truncation.
@@ -120,10 +120,10 @@ package struct StrongReplica {
     var lateReads: [UInt64] = []
     /// The group's problem as last reported to the owner, a suspected problem and when it began, and the problem last shown to
     /// the user.
-    var trouble: GroupTrouble?
-    var suspicion: GroupTrouble?
+    var trouble: RaftGroupProblem?
+    var suspicion: RaftGroupProblem?
     var suspectedAt = MonotonicTime(nanoseconds: 0)
-    var toldTrouble: GroupTrouble.Kind?
+    var toldTrouble: RaftGroupProblem.Kind?
     var nextCheck = MonotonicTime(nanoseconds: 0)
     /// Whether the disk was rolled back to before messages that this replica has sent.
     var isOutdated = false
@@ -137,7 +137,7 @@ package struct StrongReplica {
     var wasLate = false
     var effects: [Effect] = []
     let published = PublishedMessages()
-    let facts = GroupFacts()
+    let facts = RaftGroupStatistics()
     /// Whether a turn has passed since the statistics in `facts` were collected.
     var areFactsOld = true
     var hooks: StateHooks
@@ -146,7 +146,7 @@ package struct StrongReplica {
         self.settings = settings
         var configuration = settings.server
         configuration.consistency = .strong
-        configuration.remember("appendfsync", "always")
+        configuration.storeSetting("appendfsync", "always")
         configuration.keyspace.stringBytesMaximum = Limits.groupRequestBytesMaximum
         configuration.keyspace.requestBytesMaximum = Limits.groupRequestBytesMaximum
         server = StateServer(configuration: configuration, seed: settings.seed, now: now)
@@ -161,7 +161,7 @@ package struct StrongReplica {
     }
 
     /// Returns the Raft node ID for a replica's name: its first eight bytes.
-    package static func node(named name: [UInt8]) -> RaftNodeID {
+    package static func nodeID(named name: [UInt8]) -> RaftNodeID {
         RaftNodeID(name.prefix(8).reduce(0) { $0 << 8 | UInt64($1) })
     }
 
@@ -169,23 +169,23 @@ package struct StrongReplica {
 
     /// Starts reading the log. A `ready` or `failed` effect follows.
     package mutating func open(at now: Now, effects out: inout [Effect]) {
-        storing(at: now) { storage, found in storage.open(&found) }
-        take(&out)
+        withStorage(at: now) { storage, found in storage.open(&found) }
+        drainEffects(&out)
     }
 
     /// Closes the log cleanly. A `closed` effect follows.
     package mutating func close(at now: Now, effects out: inout [Effect]) {
         phase = .closing
-        storing(at: now) { storage, found in storage.close(at: now.monotonic, &found) }
-        take(&out)
+        withStorage(at: now) { storage, found in storage.close(at: now.monotonic, &found) }
+        drainEffects(&out)
     }
 
     package mutating func handle(_ outcome: DiskOutcome, at now: Now, effects out: inout [Effect]) {
         jobs -= 1
-        storing(at: now) { storage, found in storage.handle(outcome, at: now.monotonic, &found) }
-        openAgain(at: now)
-        if isServing { turn(at: now) }
-        take(&out)
+        withStorage(at: now) { storage, found in storage.handle(outcome, at: now.monotonic, &found) }
+        reopenLogIfClosed(at: now)
+        if isServing { processRaftEffects(at: now) }
+        drainEffects(&out)
     }
 
     // MARK: Timers and event loop turns
@@ -193,30 +193,30 @@ package struct StrongReplica {
     /// Runs due timers, and submits the clients' requests to the group.
     package mutating func endTurn(at now: Now, effects out: inout [Effect]) {
         if isServing {
-            server.advance(to: clock.now(now))
-            let hasHeard = hasHeardOthers(at: now)
+            server.advance(to: clock.groupTime(now))
+            let hasHeard = mayCheckPeerTimeouts(at: now)
             if let deadline = core?.nextDeadline, deadline <= now.monotonic, hasHeard {
                 core?.handleDeadline(at: now.monotonic)
-                welcome(at: now)
+                addNewLearners(at: now)
             }
             // Check the group in every turn rather than at Raft's deadline, which a follower postpones with each heartbeat.
-            lookAtGroup(at: now)
-            sendHelloAgain()
-            ask(at: now)
-            endKeys(at: now)
-            release(at: now)
-            sendPublished()
-            turn(at: now)
+            checkGroupHealth(at: now)
+            announceEventsIfChanged()
+            submitClientRequests(at: now)
+            expireKeysIfDue(at: now)
+            releaseDepartingReplicas(at: now)
+            forwardPublishedMessages()
+            processRaftEffects(at: now)
             areFactsOld = true
             for notice in server.takeNotices() { effects.append(.log(.warning, notice)) }
             server.queuedBytes = core?.log.byteCount ?? 0
         }
         if let deadline = storage.nextDeadline, deadline <= now.monotonic {
-            storing(at: now) { storage, found in storage.handleDeadline(at: now.monotonic, &found) }
+            withStorage(at: now) { storage, found in storage.handleDeadline(at: now.monotonic, &found) }
         }
-        storing(at: now) { storage, found in storage.flush(at: now.monotonic, &found) }
+        withStorage(at: now) { storage, found in storage.flush(at: now.monotonic, &found) }
         sendMessages(at: now)
-        take(&out)
+        drainEffects(&out)
     }
 
     package mutating func nextDeadline(at now: Now) -> MonotonicTime? {
@@ -225,26 +225,26 @@ package struct StrongReplica {
         next = .earlier(next, storage.nextDeadline)
         if core?.leader == nil || trouble != nil { next = .earlier(next, nextCheck) }
         next = .earlier(next, nextBusyDeadline(at: now))
-        return .earlier(next, nextEnd(at: now))
+        return .earlier(next, nextExpiryDeadline(at: now))
     }
 
-    mutating func take(_ out: inout [Effect]) {
+    mutating func drainEffects(_ out: inout [Effect]) {
         out += effects
         effects.removeAll(keepingCapacity: true)
     }
 
     /// Feeds all pending input to Raft and the storage, until they produce no more effects.
-    mutating func turn(at now: Now) {
+    mutating func processRaftEffects(at now: Now) {
         var isGoing = true
         while isGoing, isServing {
             core?.flush(at: now.monotonic)
-            leavePulse(at: now)
+            publishKeepalive(at: now)
             let given = core?.takeEffects() ?? []
-            for effect in given { carryOut(effect, at: now) }
+            for effect in given { handleEffect(effect, at: now) }
             server.committed = core?.commitIndex ?? 0
             isGoing = !given.isEmpty
-            if hasDiverged, mayReopen(at: now) { return reopen(at: now) }
-            storing(at: now) { storage, found in storage.flush(at: now.monotonic, &found) }
+            if hasDiverged, prepareForReload(at: now) { return beginReload(at: now) }
+            withStorage(at: now) { storage, found in storage.flush(at: now.monotonic, &found) }
             if makeSnapshots(at: now) { isGoing = true }
         }
     }

@@ -30,7 +30,8 @@ struct StateChannelMutationTests {
         .began(version: 1, process: 77, confinementFailures: 0), .send([1, 2], to: replica),
         .published(channel: [3], text: []), .opened, .leads(true), .leads(false), .told("text"),
         .troubled(nil),
-        .troubled(GroupTrouble(kind: .pair, text: "text", fix: "fix")), .failed("why"), .log(.notice, "line"),
+        .troubled(RaftGroupProblem(kind: .pair, text: "text", fix: "fix")), .failed("why"),
+        .log(.notice, "line"),
         .role(nil), .role("leader"), .startScripts, .endScripts, .working,
     ]
 

@@ -144,7 +144,9 @@ struct StateDiskTests {
                 taken += 1
             }
             #expect(owner.isFull && taken > 0 && owner.durable == taken)
-            #expect(owner.log.refusal(of: 1) == .full && owner.log.refusal(of: 1, isReserved: true) == nil)
+            #expect(
+                owner.log.rejectionReason(of: 1) == .full
+                    && owner.log.rejectionReason(of: 1, isReserved: true) == nil)
             let isTaken = owner.append([1])
             #expect(!isTaken)
             unlink(path + "/filler")
@@ -194,7 +196,7 @@ private struct DiskOwner {
     let mailbox = Mailbox()
     var log: StateLog
     var waiting = 0
-    var opening: StateLogOpening?
+    var opening: StateLogOpenResult?
     var records: UInt64 = 0
     var durable: UInt64 = 0
     var isFull = false

@@ -8,7 +8,8 @@ struct StateLogTests {
     static let group = StateGroup([UInt8](repeating: 7, count: 16))!
 
     static func configuration(
-        _ fsync: StateLogConfiguration.FsyncPolicy = .always, repair: StateLogConfiguration.Repair = .refuse
+        _ fsync: StateLogConfiguration.FsyncPolicy = .always,
+        repair: StateLogConfiguration.RepairPolicy = .refuse
     ) -> StateLogConfiguration {
         StateLogConfiguration(group: group, segmentBytes: 4_096, fsync: fsync, repair: repair)
     }
@@ -31,7 +32,7 @@ struct StateLogTests {
     @Test("a new directory is a new state, which is clean after it was closed in order")
     func cleanShutdown() throws {
         var log = Self.opened()
-        #expect(log.opening == StateLogOpening(isNew: true, isClean: false, last: 0, tornBytes: 0))
+        #expect(log.opening == StateLogOpenResult(isNew: true, isClean: false, last: 0, tornBytes: 0))
         write(200, &log)
         #expect(log.promised == 200 && log.snapshots.count > 2)
         log.close()
@@ -41,7 +42,8 @@ struct StateLogTests {
             log.restart()
             log.settle()
             #expect(log.violation == nil)
-            #expect(log.opening == StateLogOpening(isNew: false, isClean: true, last: log.last, tornBytes: 0))
+            #expect(
+                log.opening == StateLogOpenResult(isNew: false, isClean: true, last: log.last, tornBytes: 0))
             write(3, &log)
             log.close()
             log.settle()
@@ -76,10 +78,10 @@ struct StateLogTests {
         log.append([1])
         log.flush()
         #expect(log.log.isSyncing == (fsync == .always))
-        #expect(log.log.wantsOutcomes == (fsync == .always))
+        #expect(log.log.needsOutcomesNow == (fsync == .always))
         log.append([2])
         log.flush()
-        #expect(log.log.wantsOutcomes)
+        #expect(log.log.needsOutcomesNow)
         log.settle()
         #expect(!log.log.isSyncing)
     }

@@ -69,7 +69,7 @@ struct StateToolTests {
         writer.append(record: [5], type: 2, sequence: 78)
         writer.end()
         var reader = StateExportReader()
-        reader.add(writer.take())
+        reader.add(writer.takeBytes())
         var items: [StateExportReader.Item] = []
         while let item = try reader.next() { items.append(item) }
         try reader.finish()
@@ -84,7 +84,7 @@ struct StateToolTests {
         writer.append(record: [4], type: 1, sequence: 1)
         writer.append(record: [4], type: 1, sequence: 2)
         writer.end()
-        let bytes = writer.take()
+        let bytes = writer.takeBytes()
         func isWhole(_ bytes: [UInt8]) -> Bool {
             var reader = StateExportReader()
             reader.add(bytes)
@@ -114,7 +114,7 @@ struct StateToolTests {
             var writer = StateExportWriter(group: StateLogTests.group)
             writer.append(chunk: [UInt8](repeating: 0, count: count))
             var reader = StateExportReader()
-            reader.add(writer.take())
+            reader.add(writer.takeBytes())
             _ = try? reader.next()
             #expect(((try? reader.next()) != nil) == isTaken)
         }

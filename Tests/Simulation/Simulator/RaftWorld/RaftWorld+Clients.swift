@@ -87,7 +87,7 @@ extension RaftWorld {
     func giveUp(_ index: Int, _ operation: Int) {
         guard let waiting = clients[index].waiting, clients[index].operation == operation else { return }
         if case .request(let number) = waiting {
-            touch(clients[index].replica) { $0.turn(at: $1) { core, _ in core.abandon(number) } }
+            touch(clients[index].replica) { $0.turn(at: $1) { core, _ in core.abandonRequest(number) } }
         }
         rest(index, 0)
     }

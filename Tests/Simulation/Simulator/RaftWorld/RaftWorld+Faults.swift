@@ -88,7 +88,7 @@ extension RaftWorld {
     /// A replica that leaves doesn't come back.
     private func changeMembers(_ word: UInt64) {
         guard let leader, let members = leader.core?.members, !members.isJoint else { return }
-        let present = members.all
+        let present = members.allMembers
         let spares = replicas.filter {
             !present.contains($0.configuration.id) && !retired.contains($0.index)
         }
@@ -141,7 +141,7 @@ extension RaftWorld {
     }
 
     private func isMember(_ index: Int) -> Bool {
-        index != lost && leader?.core?.members.all.contains(replicas[index].configuration.id) ?? true
+        index != lost && leader?.core?.members.allMembers.contains(replicas[index].configuration.id) ?? true
     }
 
     private var areAllServed: Bool { clients.allSatisfy { $0.served > 1 || !isMember($0.replica) } }
@@ -150,7 +150,7 @@ extension RaftWorld {
         replicas.allSatisfy { replica in
             replica.configuration.isWitness || !isMember(replica.index)
                 || replica.core?.commitIndex == UInt64(ledger.committed.count)
-                    && replica.core?.last.index == replica.core?.commitIndex
+                    && replica.core?.lastPosition.index == replica.core?.commitIndex
         }
     }
 }

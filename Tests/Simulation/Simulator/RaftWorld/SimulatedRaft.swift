@@ -205,7 +205,7 @@ final class SimulatedRaft {
             case .opened(let persistentState, let records): open(persistentState, records, at: now)
             case .refused(let reason): ledger.report("replica \(index) doesn't open its log: \(reason)")
             case .gapped: ledger.report("replica \(index) can't read its log")
-            case .persisted(let through): core?.persisted(through: through, at: now)
+            case .persisted(let through): core?.handlePersisted(through: through, at: now)
             case .saveWanted: isSaveWanted = true
             case .saved(let through): core?.compact(through: through)
             case .installed:
@@ -214,7 +214,7 @@ final class SimulatedRaft {
                 registers = Registers(snapshot.state)
                 applied = snapshot.lastIncluded.index
                 ledger.see(applied, registers, of: self)
-                core?.installed(at: now)
+                core?.finishSnapshotInstall(at: now)
             case .closed: outputs.append(.closed)
             case .full: break
             case .crash(let reason): ledger.report("replica \(index) ends: \(reason)")

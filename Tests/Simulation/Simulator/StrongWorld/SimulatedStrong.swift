@@ -28,7 +28,7 @@ final class SimulatedStrong {
     private(set) var leaderships = 0
     /// The notices for the user's terminal, and the trouble that `mesh status` shows.
     private(set) var told: [String] = []
-    private(set) var trouble: GroupTrouble?
+    private(set) var trouble: RaftGroupProblem?
     var log: ((String) -> Void)?
 
     init(_ index: Int, voters: Int, isWitness: Bool) {
@@ -56,7 +56,7 @@ final class SimulatedStrong {
     }
     var digest: [UInt8] { replica?.server.keyspace.digest() ?? [] }
     var isServing: Bool { replica?.isServing ?? false }
-    var position: UInt64 { replica?.position ?? 0 }
+    var position: UInt64 { replica?.appliedIndex ?? 0 }
     var isLeading: Bool { replica?.core?.isLeader ?? false }
 
     /// For a report of what is wrong.
@@ -67,7 +67,7 @@ final class SimulatedStrong {
         let now = clock.now(at: time)
         replica = StrongReplica(settings, at: now)
         pulse = nil
-        replica!.leavePulses { [unowned self] in pulse = $0 }
+        replica!.registerKeepalive { [unowned self] in pulse = $0 }
         failure = nil
         wakesAt = nil
         isDiskBusy = false
@@ -115,19 +115,19 @@ final class SimulatedStrong {
     }
 
     func connect(at time: MonotonicTime) -> ClientID? {
-        replica?.accepted(from: "client", to: "state", at: clock.now(at: time))
+        replica?.acceptClient(from: "client", to: "state", at: clock.now(at: time))
     }
 
     func send(_ requests: [[String]], from client: ClientID, at time: MonotonicTime) {
         let bytes = requests.flatMap { SimulatedReplica.request($0) }
         turn(at: time) { replica, now, _ in
-            bytes.withUnsafeBytes { replica.received($0, from: client, at: now) }
+            bytes.withUnsafeBytes { replica.receive($0, from: client, at: now) }
         }
     }
 
     func hangUp(_ client: ClientID, at time: MonotonicTime) {
         replies[client] = nil
-        turn(at: time) { replica, now, _ in replica.closed(client, at: now) }
+        turn(at: time) { replica, now, _ in replica.handleClientClosed(client, at: now) }
     }
 
     func forgetReplies(_ client: ClientID) { replies[client] = nil }

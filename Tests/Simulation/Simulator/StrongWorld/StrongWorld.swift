@@ -139,7 +139,7 @@ package final class StrongWorld {
             guard sessions[pair(from, to)] == session else { return }
             counts.messages += 1
             let sender = replicas[from].instance
-            touch(to) { $0.turn(at: $1) { $0.received(bytes, from: sender, at: $1, effects: &$2) } }
+            touch(to) { $0.turn(at: $1) { $0.receive(bytes, from: sender, at: $1, effects: &$2) } }
         case .client(let index): act(index)
         case .timeout(let index, let turn): giveUp(index, turn)
         case .beat(let index, let incarnation):

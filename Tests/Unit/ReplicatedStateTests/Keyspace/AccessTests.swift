@@ -133,7 +133,7 @@ struct AccessTests {
         state.call("acl setuser ann on", client)
         state.call("select 15", client)
         let forged = ByteString(Array(Catalog.key(.user, "eve").bytes[2...]))
-        state.call(["set", forged, Catalog.value(AccessUser.unrestricted.rules)], client)
+        state.call(["set", forged, Catalog.encodeValue(AccessUser.unrestricted.rules)], client)
         for (call, keys) in [("ping", 1), ("flushdb", 0), ("flushall", 0)] {
             state.call(call, client)
             other.apply(state.mutations())
@@ -172,7 +172,7 @@ struct AccessTests {
                 let found = calls.map {
                     user.denial(of: CommandTable.standard.command(calledBy: $0)!, $0) == nil
                 }
-                #expect(found == expected, "\(user.rules.spaced.text)")
+                #expect(found == expected, "\(user.rules.joinedWithSpaces.text)")
             }
         }
     }

@@ -161,8 +161,8 @@ struct DumpTests {
             }
         }
         let none = [UInt8](repeating: 0, count: 8) + [11, 0]
-        #expect(!DumpPayload.isIntact(ByteString(Array(none[8...]) + [UInt8](repeating: 0, count: 8))))
-        #expect(CRC64.of(Array("123456789".utf8)[...]) == 0xE9C6_D914_C4B8_D9CA)
+        #expect(!DumpPayload.hasValidFooter(ByteString(Array(none[8...]) + [UInt8](repeating: 0, count: 8))))
+        #expect(CRC64.checksum(Array("123456789".utf8)[...]) == 0xE9C6_D914_C4B8_D9CA)
     }
 
     @Test("a payload that was made to look intact is read without harm", arguments: 0..<UInt64(8))

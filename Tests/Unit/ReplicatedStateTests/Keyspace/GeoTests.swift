@@ -56,7 +56,7 @@ struct GeoTests {
             let shape =
                 round % 2 == 0
                 ? GeoShape.circle(radius: scale) : GeoShape.box(width: scale, height: abs(random(scale)))
-            let ranges = center.ranges(of: shape)
+            let ranges = center.scoreRanges(of: shape)
             #expect(ranges.count <= 24)
             for _ in 0..<40 {
                 let east = random(1) * scale / 60_000
@@ -66,7 +66,7 @@ struct GeoTests {
                 else { continue }
                 let hash = Geohash(other)
                 guard center.distance(to: hash.coordinates, within: shape) != nil else { continue }
-                #expect(ranges.contains { $0.contains(hash.number) }, "\(center) \(shape) \(other)")
+                #expect(ranges.contains { $0.contains(hash.interleavedBits) }, "\(center) \(shape) \(other)")
             }
         }
     }

@@ -30,7 +30,7 @@ struct KeyspaceMutationTests {
         for _ in 0..<400 { state.call(calls.next(), client) }
         var reader = CompactReader(Mutation.encoded(state.mutations()))
         var replayed = Keyspace(seed: 1)
-        replayed.apply(try Mutation.all(from: &reader))
+        replayed.apply(try Mutation.decodeAll(from: &reader))
         #expect(String(decoding: replayed.digest(), as: UTF8.self) == state.digest)
         let whole = GroupChanges.snapshot(of: replayed, at: WallTime(milliseconds: 5))
         var imaged = Keyspace(seed: 2)

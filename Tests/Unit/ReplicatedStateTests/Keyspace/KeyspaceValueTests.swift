@@ -90,7 +90,7 @@ struct KeyspaceValueTests {
         arguments: 0..<3)
     func pages(seed: UInt64) {
         var numbers = SeededNumbers(state: seed)
-        var (ring, model) = (Ring(), [ByteString]())
+        var (ring, model) = (PagedDeque(), [ByteString]())
         for round in 0..<12 {
             while model.count < 1_300 {
                 let position = [0, model.count, numbers.below(model.count + 1)][numbers.below(3)]
@@ -113,7 +113,7 @@ struct KeyspaceValueTests {
     @Test("a ring does what an array does", arguments: 0..<5)
     func ring(seed: UInt64) {
         var numbers = SeededNumbers(state: seed)
-        var ring = Ring()
+        var ring = PagedDeque()
         var model: [ByteString] = []
         for step in 0..<2_000 {
             switch numbers.below(7) {

@@ -127,7 +127,7 @@ final class LineEngine: ScriptEngine {
             .map { $0.split(separator: 32).map { ByteString(Array($0)) } }
     }
 
-    func load(_ library: ByteString, code: ByteString) -> LibraryLoading {
+    func load(_ library: ByteString, code: ByteString) -> LibraryLoadResult {
         .registered(lines(code).flatMap { [$0[0], "", $0[1] == "-" ? "" : $0[1]] })
     }
 

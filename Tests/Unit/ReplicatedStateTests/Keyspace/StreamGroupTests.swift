@@ -122,7 +122,7 @@ struct StreamGroupTests {
                 ]), client)
             state.advance(milliseconds: 1)
             var reader = CompactReader(Mutation.encoded(state.mutations()))
-            follower.apply(try Mutation.all(from: &reader))
+            follower.apply(try Mutation.decodeAll(from: &reader))
             #expect(follower.digest == state.digest)
         }
         let pending = state.call("xpending s g - + 999", client)

@@ -90,7 +90,8 @@ struct StreamTests {
         state.call("hello 3", first)
         #expect(state.call("xread block 0 streams s $", first) == "")
         state.apply([
-            .setEntry("s", id: EntryID(milliseconds: 3, sequence: 0).bytes, StreamWords.packed(["c", "3"]))
+            .setEntry(
+                "s", id: EntryID(milliseconds: 3, sequence: 0).bytes, StreamEntryCoding.packed(["c", "3"]))
         ])
         #expect(state.take(first) == "%1 $1 s *1 *2 $3 3-0 *2 $1 c $1 3")
     }
@@ -133,7 +134,9 @@ struct StreamTests {
             .removeEntry("t", id: "y"),
         ])
         #expect(state.call("xlen s", client) == ":0")
-        #expect(StreamWords.unpacked(StreamWords.packed(["a", ""])) == ["a", ""])
-        #expect(StreamWords.unpacked(StreamWords.packed(["a"])) == nil && StreamWords.unpacked("") == nil)
+        #expect(StreamEntryCoding.unpacked(StreamEntryCoding.packed(["a", ""])) == ["a", ""])
+        #expect(
+            StreamEntryCoding.unpacked(StreamEntryCoding.packed(["a"])) == nil
+                && StreamEntryCoding.unpacked("") == nil)
     }
 }

@@ -21,11 +21,11 @@ struct DecimalTextTests {
             values.append(Double(Int64(truncatingIfNeeded: numbers.next() >> 30)) / 1000)
         }
         for value in values {
-            #expect(text(DecimalText.score(value)) == String(format: "%.17g", value))
+            #expect(text(DecimalText.formatScore(value)) == String(format: "%.17g", value))
         }
-        #expect(text(DecimalText.score(.infinity)) == "inf")
-        #expect(text(DecimalText.score(-.infinity)) == "-inf")
-        #expect(text(DecimalText.score(-0.0)) == "-0")
+        #expect(text(DecimalText.formatScore(.infinity)) == "inf")
+        #expect(text(DecimalText.formatScore(-.infinity)) == "-inf")
+        #expect(text(DecimalText.formatScore(-0.0)) == "-0")
     }
 
     @Test(

@@ -9,12 +9,12 @@ import Testing
     struct ExtendedDoubleTests {
         private static func reference(_ text: [UInt8]) -> Float80? {
             text.withUnsafeBytes { raw in
-                guard let spelled = DecimalText.spelled(raw), let value = Float80(spelled), !value.isNaN
+                guard let spelled = DecimalText.numericText(raw), let value = Float80(spelled), !value.isNaN
                 else {
                     return nil
                 }
                 guard value.isInfinite || value == 0 else { return value }
-                return DecimalText.isExact(raw, infinite: value.isInfinite) ? value : nil
+                return DecimalText.isLiteralInfinityOrZero(raw, infinite: value.isInfinite) ? value : nil
             }
         }
 

@@ -12,7 +12,7 @@ import Testing
             ("", "*x\r\n", 0),
         ])
     func refusable(refused: String, kept: String, count: Int) {
-        let found = Array((refused + kept).utf8).withUnsafeBytes(WaitingClients.refusable)
+        let found = Array((refused + kept).utf8).withUnsafeBytes(WaitingClients.rejectableRequests)
         #expect(found.requests == count && found.bytes == refused.utf8.count)
     }
 }

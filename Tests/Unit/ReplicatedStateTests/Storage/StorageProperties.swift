@@ -145,6 +145,6 @@ enum StorageProperties {
         writer.append(record: [4, 5], type: 1, sequence: 9)
         writer.append(record: [], type: 2, sequence: 10)
         writer.end()
-        return writer.take()
+        return writer.takeBytes()
     }
 }

@@ -18,7 +18,7 @@ enum GroupProperties {
     }
 
     @Sendable static func answers(_ bytes: [UInt8]) {
-        guard let answers = try? GroupRequest.answers(bytes) else { return }
+        guard let answers = try? GroupRequest.decodeAnswers(bytes) else { return }
         precondition(GroupRequest.encoded(answers) == bytes)
     }
 
@@ -35,13 +35,13 @@ enum GroupProperties {
 
     /// Pieces with a length before each. No message is put together of any that don't follow each other.
     @Sendable static func pieces(_ bytes: [UInt8]) {
-        var arrival = GroupArrival()
+        var arrival = LargeMessageReceiver()
         var rest = bytes[...]
         var expected: (next: UInt64, bytes: [UInt8])?
         while let count = rest.first.map(Int.init), rest.count > count {
             let piece = Array(rest.dropFirst().prefix(count))
             rest = rest.dropFirst(count + 1)
-            let outcome = arrival.take(piece)
+            let outcome = arrival.receivePiece(piece)
             _ = arrival.acknowledgement()
             guard piece.count >= 10 else { continue }
             let position = piece[2..<10].reduce(0) { $0 << 8 | UInt64($1) }
@@ -63,7 +63,7 @@ enum GroupProperties {
     private static var lane: [UInt8] {
         var out: [UInt8] = []
         for (flags, position, text) in [(3, 0, "ab"), (0, 2, "c"), (3, 3, "de"), (2, 9, "f")] {
-            var piece = [StrongReplica.Message.piece, UInt8(flags)]
+            var piece = [StrongReplica.MessageKind.piece, UInt8(flags)]
             piece.appendBigEndian(UInt64(position))
             piece += Array(text.utf8)
             out += [UInt8(piece.count)] + piece
@@ -81,22 +81,22 @@ enum GroupProperties {
         GroupHello(group: 9, node: RaftNodeID(8), incarnation: 1, isWitness: true).encoded(),
     ]
 
-    private static let plain = GroupCalls(
+    private static let plain = ForwardedCalls(
         version: 2, database: 0,
         calls: [.init(words: ["SET", "a", "b"]), .init(words: ["BLPOP", "l", "0"])])
 
-    private static var transaction: GroupCalls {
-        var call = GroupCalls.Call(words: ["watched"])
+    private static var transaction: ForwardedCalls {
+        var call = ForwardedCalls.Call(words: ["watched"])
         call.transaction = [["INCR", "a"], ["GET", "a"]]
         call.isDisturbed = true
-        return GroupCalls(version: 3, database: 7, calls: [call])
+        return ForwardedCalls(version: 3, database: 7, calls: [call])
     }
 
-    private static let done = GroupAnswer(
+    private static let done = ForwardedCallsReply(
         database: 0, replies: [Array("+OK\r\n".utf8), Array(":1\r\n".utf8)])
 
-    private static var waiting: GroupAnswer {
-        var answer = GroupAnswer(database: 2, replies: [])
+    private static var waiting: ForwardedCallsReply {
+        var answer = ForwardedCallsReply(database: 2, replies: [])
         answer.waiting = .init(keys: ["l", "m"], kind: .list, timeout: 300)
         return answer
     }
@@ -108,7 +108,7 @@ enum GroupProperties {
         .setField("h", field: "f", "v"), .addToField("h", field: "f", 2), .removeField("h", field: "f"),
         .addMember("s", "m"), .removeMember("s", "m"), .setScore("z", member: "m", 2.5),
         .addToScore("z", member: "m", -0.0), .removeScored("z", member: "m"),
-        .setEntry("x", id: EntryID.greatest.bytes, StreamWords.packed(["f", "v"])),
+        .setEntry("x", id: EntryID.greatest.bytes, StreamEntryCoding.packed(["f", "v"])),
         .removeEntry("x", id: EntryID.greatest.bytes), .insertElements("l", index: 0, ["a", "b"]),
         .setElement("l", index: 1, "c"), .removeElements("l", index: 0, count: 2),
     ]

@@ -16,7 +16,7 @@ protocol CellValue: Hashable, Sendable {
     static func add(_ left: UInt64, _ right: UInt64) -> UInt64
     static func subtract(_ left: UInt64, _ right: UInt64) -> UInt64
     /// Returns whether this value wins over a concurrent `other` regardless of their timestamps, or nil if the later one wins.
-    func precedes(_ other: Self) -> Bool?
+    func winsOver(_ other: Self) -> Bool?
     func combine(into hash: inout StableHash)
 }
 
@@ -26,7 +26,7 @@ struct Register<Value: CellValue>: Sendable {
     var value: Value
 }
 
-struct Sum: Hashable, Sendable {
+struct IncrementSum: Hashable, Sendable {
     /// The dot (id) of the sum's first change, which identifies the sum.
     var start: LocalDot
     /// The dot (id) of the written value that the sum adds to, or `none` if there is no such value.
@@ -37,11 +37,11 @@ struct Sum: Hashable, Sendable {
     var floor: UInt64 = 0
     var floorTotal: UInt64 = 0
 
-    var isHollow: Bool { floor >= last }
+    var isFullyRemoved: Bool { floor >= last }
 }
 
 /// A change's causal context: the changes that its origin had seen.
-struct Context {
+struct CausalContext {
     /// The highest seen counter of each replica, indexed like the store's replica table.
     var counters: [UInt64]
     /// The indices of the replica that made the change, and of the replica that applies it.
@@ -63,7 +63,7 @@ enum Cell<Value: CellValue>: Sendable {
 
     struct Parts: Sendable {
         var registers: [Register<Value>] = []
-        var sums: [Sum] = []
+        var sums: [IncrementSum] = []
     }
 
     init(_ parts: Parts) {
@@ -84,15 +84,15 @@ enum Cell<Value: CellValue>: Sendable {
     }
 
     /// Whether the cell is visible to clients.
-    var isLive: Bool {
+    var isVisible: Bool {
         if case .many(let parts) = self {
-            return !parts.registers.isEmpty || parts.sums.contains { !$0.isHollow }
+            return !parts.registers.isEmpty || parts.sums.contains { !$0.isFullyRemoved }
         }
         return true
     }
 
     /// Returns the concurrently written value that wins and is shown to clients, or nil if the cell has none.
-    func winner(_ replicas: ReplicaTable) -> Register<Value>? {
+    func winningRegister(_ replicas: ReplicaTable) -> Register<Value>? {
         switch self {
         case .one(let register): return register
         case .many(let parts):
@@ -106,20 +106,20 @@ enum Cell<Value: CellValue>: Sendable {
 
     /// Returns the sums that contribute to the visible value: those that add to the winning value, and those whose base value no
     /// longer exists.
-    func countedSums(_ replicas: ReplicaTable) -> [Sum] {
+    func contributingSums(_ replicas: ReplicaTable) -> [IncrementSum] {
         guard case .many(let parts) = self, !parts.sums.isEmpty else { return [] }
-        let shown = winner(replicas)?.dot ?? .none
+        let shown = winningRegister(replicas)?.dot ?? .none
         return parts.sums.filter { sum in
-            !sum.isHollow
+            !sum.isFullyRemoved
                 && (sum.base == shown || !parts.registers.contains { $0.dot == sum.base })
         }
     }
 
     /// Returns the observed state of each of the cell's sums, which a removal of the cell must carry.
-    func resets(_ replicas: ReplicaTable) -> [Reset] {
+    func resets(_ replicas: ReplicaTable) -> [ObservedSum] {
         guard case .many(let parts) = self else { return [] }
         return parts.sums.map {
-            Reset(start: replicas.dot($0.start), last: $0.last, total: $0.total)
+            ObservedSum(start: replicas.globalDot($0.start), last: $0.last, total: $0.total)
         }
     }
 }
@@ -128,17 +128,17 @@ enum Cell<Value: CellValue>: Sendable {
 
 extension Cell {
     /// Removes the values and sums that the causal context covers.
-    mutating func remove(_ context: Context) {
+    mutating func remove(_ context: CausalContext) {
         guard case .many(var parts) = self else {
             if case .one(let register) = self, context.covers(register.dot) { self = .many(Parts()) }
             return
         }
         parts.registers.removeAll { context.covers($0.dot) }
-        parts.sums = parts.sums.compactMap { Cell.reset($0, context) }
+        parts.sums = parts.sums.compactMap { Cell.remainder($0, context) }
         self = Cell(parts)
     }
 
-    mutating func put(_ register: Register<Value>, _ context: Context) {
+    mutating func put(_ register: Register<Value>, _ context: CausalContext) {
         if case .one(let old) = self, context.covers(old.dot) || old.dot == register.dot {
             self = .one(register)
             return
@@ -150,13 +150,13 @@ extension Cell {
     }
 
     /// Returns what remains of a sum after a removal, or nil if nothing needs to be retained.
-    private static func reset(_ sum: Sum, _ context: Context) -> Sum? {
+    private static func remainder(_ sum: IncrementSum, _ context: CausalContext) -> IncrementSum? {
         guard context.covers(sum.start) else { return sum }
         var sum = sum
         if context.covers(LocalDot(sum.start.replica, sum.last)) {
             // Drop the sum if it belongs to the removing replica or to this one, because its owner then begins a new sum.
             let begins = sum.start.replica == context.actor || sum.start.replica == context.own
-            return begins ? nil : sum.hollow
+            return begins ? nil : sum.fullyRemoved
         }
         if let seen = context.resets[sum.start], seen.last > sum.floor, seen.last < sum.last {
             sum.floor = seen.last
@@ -175,7 +175,7 @@ extension Cell {
             parts.sums[index].last = dot.counter
             parts.sums[index].total = total
         } else {
-            var sum = Sum(start: start, base: base, last: dot.counter, total: total)
+            var sum = IncrementSum(start: start, base: base, last: dot.counter, total: total)
             if start != dot {
                 // The sum's earlier increments have been removed on this replica, so exclude them from its value.
                 sum.floor = dot.counter - 1
@@ -187,8 +187,8 @@ extension Cell {
     }
 }
 
-extension Sum {
-    fileprivate var hollow: Sum {
+extension IncrementSum {
+    fileprivate var fullyRemoved: IncrementSum {
         var sum = self
         sum.floor = last
         sum.floorTotal = total

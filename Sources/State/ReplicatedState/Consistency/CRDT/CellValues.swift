@@ -5,7 +5,7 @@ import Primitives
 extension ByteString: CellValue {
     static func add(_ left: UInt64, _ right: UInt64) -> UInt64 { left &+ right }
     static func subtract(_ left: UInt64, _ right: UInt64) -> UInt64 { left &- right }
-    func precedes(_ other: ByteString) -> Bool? { nil }
+    func winsOver(_ other: ByteString) -> Bool? { nil }
     func combine(into hash: inout StableHash) { hash.combine(self) }
 
     init(decimal value: Int64) { self.init(DecimalText.bytes(of: value)) }
@@ -15,7 +15,7 @@ extension ByteString: CellValue {
 struct Presence: CellValue {
     static func add(_ left: UInt64, _ right: UInt64) -> UInt64 { left }
     static func subtract(_ left: UInt64, _ right: UInt64) -> UInt64 { left }
-    func precedes(_ other: Presence) -> Bool? { nil }
+    func winsOver(_ other: Presence) -> Bool? { nil }
     func combine(into hash: inout StableHash) {}
 }
 
@@ -32,7 +32,7 @@ struct Score: CellValue {
     static func subtract(_ left: UInt64, _ right: UInt64) -> UInt64 {
         (Double(bitPattern: left) - Double(bitPattern: right)).bitPattern
     }
-    func precedes(_ other: Score) -> Bool? { nil }
+    func winsOver(_ other: Score) -> Bool? { nil }
     func combine(into hash: inout StableHash) { hash.combine(bits) }
 }
 
@@ -50,7 +50,7 @@ struct Expiry: CellValue {
 
     static func add(_ left: UInt64, _ right: UInt64) -> UInt64 { left }
     static func subtract(_ left: UInt64, _ right: UInt64) -> UInt64 { left }
-    func precedes(_ other: Expiry) -> Bool? {
+    func winsOver(_ other: Expiry) -> Bool? {
         milliseconds == other.milliseconds ? nil : milliseconds > other.milliseconds
     }
     func combine(into hash: inout StableHash) { hash.combine(UInt64(bitPattern: milliseconds)) }
@@ -60,9 +60,9 @@ struct Expiry: CellValue {
 
 extension Cell<ByteString> {
     /// Returns the visible value: the winning value, plus the sums of increments if it is an integer or absent. Saturates at 64 bits.
-    func shown(_ replicas: ReplicaTable) -> ByteString? {
-        let winner = winner(replicas)
-        let sums = countedSums(replicas)
+    func visibleValue(_ replicas: ReplicaTable) -> ByteString? {
+        let winner = winningRegister(replicas)
+        let sums = contributingSums(replicas)
         if sums.isEmpty { return winner?.value }
         var total: Int128 = 0
         if let winner {
@@ -76,11 +76,11 @@ extension Cell<ByteString> {
 
 extension Cell<Score> {
     /// Returns the visible score: the winning score plus the sums of increments, added in the order of their first changes.
-    func shown(_ replicas: ReplicaTable) -> Double? {
-        let winner = winner(replicas)
-        var sums = countedSums(replicas)
+    func visibleValue(_ replicas: ReplicaTable) -> Double? {
+        let winner = winningRegister(replicas)
+        var sums = contributingSums(replicas)
         if sums.isEmpty { return winner?.value.value }
-        sums.sort { replicas.dot($0.start) < replicas.dot($1.start) }
+        sums.sort { replicas.globalDot($0.start) < replicas.globalDot($1.start) }
         var total = winner?.value.value ?? 0
         for sum in sums {
             total += Double(bitPattern: sum.total) - Double(bitPattern: sum.floorTotal)

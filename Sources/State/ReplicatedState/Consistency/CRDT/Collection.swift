@@ -6,44 +6,44 @@ struct CellCollection<Value: CellValue>: Sendable {
     /// The number of cells that have sums of increments, or several concurrent values.
     private(set) var compound = 0
 
-    var live: Int { cells.count - hollow }
+    var visibleCount: Int { cells.count - hollow }
     var isEmpty: Bool { cells.isEmpty }
 
     subscript(name: ByteString) -> Cell<Value>? { cells[name] }
 
     /// Modifies one cell. The cell is created if it doesn't exist, and removed if it becomes empty.
-    mutating func change(_ name: ByteString, _ body: (inout Cell<Value>) -> Void) {
+    mutating func modifyCell(_ name: ByteString, _ body: (inout Cell<Value>) -> Void) {
         guard let index = cells.index(forKey: name) else {
             var cell = Cell<Value>.many(.init())
             body(&cell)
             if !cell.isEmpty { insert(name, cell) }
             return
         }
-        count(cells.values[index], -1)
+        adjustCounts(cells.values[index], -1)
         body(&cells.values[index])
         if cells.values[index].isEmpty {
             cells.remove(at: index)
         } else {
-            count(cells.values[index], 1)
+            adjustCounts(cells.values[index], 1)
         }
     }
 
-    private mutating func count(_ cell: Cell<Value>, _ step: Int) {
+    private mutating func adjustCounts(_ cell: Cell<Value>, _ step: Int) {
         guard case .many = cell else { return }
         compound += step
-        if !cell.isLive { hollow += step }
+        if !cell.isVisible { hollow += step }
     }
 
     /// Adds a cell under a name that has none yet.
     mutating func insert(_ name: ByteString, _ cell: Cell<Value>) {
         cells[name] = cell
-        count(cell, 1)
+        adjustCounts(cell, 1)
     }
 
     /// Removes from every cell the changes that the causal context covers.
     ///
     /// - Returns: the sorted names of the affected cells if `reports` is true; otherwise an empty array.
-    mutating func removeAll(_ context: Context, reports: Bool) -> [ByteString] {
+    mutating func removeAll(_ context: CausalContext, reports: Bool) -> [ByteString] {
         var changed: [ByteString] = []
         let old = cells
         cells = [:]
@@ -69,8 +69,8 @@ struct CellCollection<Value: CellValue>: Sendable {
     var names: [ByteString] { cells.keys.sorted() }
 
     /// Returns the observed state of every cell's sums, which a removal of the whole collection must carry.
-    func resets(_ replicas: ReplicaTable) -> [Reset] {
-        var resets: [Reset] = []
+    func resets(_ replicas: ReplicaTable) -> [ObservedSum] {
+        var resets: [ObservedSum] = []
         for (_, cell) in cells {
             if case .many = cell { resets += cell.resets(replicas) }
         }

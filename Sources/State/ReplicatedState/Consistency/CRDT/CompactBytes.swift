@@ -28,7 +28,7 @@ struct CompactWriter {
         unsigned(UInt64(bitPattern: value << 1 ^ value >> 63))
     }
 
-    mutating func fixed(_ value: UInt64) {
+    mutating func fixedUInt64(_ value: UInt64) {
         for shift in stride(from: UInt64(56), through: 0, by: -8) {
             bytes.append(UInt8(truncatingIfNeeded: value >> shift))
         }
@@ -81,7 +81,7 @@ struct CompactReader {
         return Int64(bitPattern: raw >> 1) ^ -Int64(bitPattern: raw & 1)
     }
 
-    mutating func fixed() throws(CompactError) -> UInt64 {
+    mutating func fixedUInt64() throws(CompactError) -> UInt64 {
         guard remaining >= 8 else { throw .truncated(at: offset) }
         var value: UInt64 = 0
         for index in offset..<offset + 8 { value = value << 8 | UInt64(bytes[index]) }
@@ -96,7 +96,7 @@ struct CompactReader {
         return Int(count)
     }
 
-    mutating func take(_ count: Int) throws(CompactError) -> [UInt8] {
+    mutating func readBytes(_ count: Int) throws(CompactError) -> [UInt8] {
         guard count >= 0, count <= remaining else { throw .truncated(at: offset) }
         defer { offset += count }
         return Array(bytes[offset..<offset + count])
@@ -110,7 +110,7 @@ struct CompactReader {
         }
     }
 
-    func finish() throws(CompactError) {
+    func requireEnd() throws(CompactError) {
         guard offset == end else { throw .notCanonical(at: offset) }
     }
 }

@@ -28,7 +28,7 @@ extension Entry.Contents {
             }
         }
         members.encode(as: Part.members.rawValue, into: &out) { _, _ in }
-        scores.encode(as: Part.scores.rawValue, into: &out) { $1.fixed($0.bits) }
+        scores.encode(as: Part.scores.rawValue, into: &out) { $1.fixedUInt64($0.bits) }
         if let expiry {
             out.byte(Part.expiry.rawValue)
             expiry.encode(into: &out) { $1.signed($0.milliseconds) }
@@ -46,13 +46,13 @@ extension Entry.Contents {
             }
             last = code
             switch part {
-            case .string: string = try Cell(from: &reader, table, StateValues.string)
-            case .hash: hash = try CellCollection(from: &reader, table, StateValues.string)
+            case .string: string = try Cell(from: &reader, table, CellValueDecoders.string)
+            case .hash: hash = try CellCollection(from: &reader, table, CellValueDecoders.string)
             case .list: list = try ListContent(from: &reader, table)
-            case .members: members = try CellCollection(from: &reader, table, StateValues.presence)
-            case .scores: scores = try CellCollection(from: &reader, table, StateValues.score)
-            case .expiry: expiry = try Cell(from: &reader, table, StateValues.expiry)
-            case .entries: entries = try CellCollection(from: &reader, table, StateValues.string)
+            case .members: members = try CellCollection(from: &reader, table, CellValueDecoders.presence)
+            case .scores: scores = try CellCollection(from: &reader, table, CellValueDecoders.score)
+            case .expiry: expiry = try Cell(from: &reader, table, CellValueDecoders.expiry)
+            case .entries: entries = try CellCollection(from: &reader, table, CellValueDecoders.string)
             }
         }
         guard last > 0 else { throw .truncated(at: reader.offset) }
@@ -60,7 +60,7 @@ extension Entry.Contents {
 }
 
 /// The decoders for each type of cell value.
-private enum StateValues {
+private enum CellValueDecoders {
     static func string(_ reader: inout CompactReader) throws(CompactError) -> ByteString {
         try reader.string()
     }
@@ -109,9 +109,9 @@ extension Cell {
             out.byte(sum.base == .none ? 0 : 1)
             if sum.base != .none { out.dot(sum.base) }
             out.unsigned(sum.last)
-            out.fixed(sum.total)
+            out.fixedUInt64(sum.total)
             out.unsigned(sum.floor)
-            out.fixed(sum.floorTotal)
+            out.fixedUInt64(sum.floorTotal)
         }
     }
 
@@ -134,9 +134,10 @@ extension Cell {
                 let flag = try reader.byte()
                 guard flag <= 1 else { throw .unknown(what: "flag", value: UInt64(flag)) }
                 let base = flag == 1 ? try reader.dot(table) : .none
-                var sum = Sum(start: start, base: base, last: try reader.counter(), total: try reader.fixed())
+                var sum = IncrementSum(
+                    start: start, base: base, last: try reader.counter(), total: try reader.fixedUInt64())
                 sum.floor = try reader.unsigned()
-                sum.floorTotal = try reader.fixed()
+                sum.floorTotal = try reader.fixedUInt64()
                 parts.sums.append(sum)
             }
         }
@@ -185,7 +186,7 @@ extension ListContent {
                 steps.append(ListPosition.Step(digit: digit, dot: dot, offset: try reader.unsigned()))
             }
             guard !steps.isEmpty else { throw .notCanonical(at: reader.offset) }
-            let cell = try Cell(from: &reader, table, StateValues.string)
+            let cell = try Cell(from: &reader, table, CellValueDecoders.string)
             elements.append(Element(position: ListPosition(steps), cell: cell))
         }
         self.init(elements)

@@ -85,7 +85,7 @@ extension Delta {
         var table = [origin]
         var sealed: [ReplicaID] = []
         for _ in 0..<(try reader.count(of: "replicas", least: 9)) {
-            let (replica, isMarked) = try ReplicaID.marked(from: &reader)
+            let (replica, isMarked) = try ReplicaID.decodeWithFlag(from: &reader)
             if isMarked { sealed.append(replica) }
             guard replica != origin, table.count == 1 || table[table.count - 1] < replica else {
                 throw .notCanonical(at: reader.offset)
@@ -112,7 +112,7 @@ extension Delta {
         var operations: [Operation] = []
         operations.reserveCapacity(count)
         for _ in 0..<count { operations.append(try Operation(from: &reader, table)) }
-        try reader.finish()
+        try reader.requireEnd()
         self.init(
             origin: origin, from: from, time: time, dependencies: dependencies, operations: operations
         ) { sealed.contains($0) }

@@ -24,7 +24,7 @@ package struct DeltaLog: Sendable {
     var bytesMaximum = Limits.deltaLogBytesMaximum
 
     /// The log's approximate size in memory.
-    package var weight: Int { byteCount + recordCount * DeltaLog.recordWeight }
+    package var approximateMemorySize: Int { byteCount + recordCount * DeltaLog.recordWeight }
     private static let recordWeight = 64
 
     mutating func append(_ record: Record, of origin: Int) {
@@ -55,7 +55,7 @@ package struct DeltaLog: Sendable {
     /// - Parameter least: the log size, in bytes of memory, at which dropping stops.
     mutating func drop(of origin: Int, upTo counter: UInt64, leaving least: Int = 0) {
         guard origin < origins.count else { return }
-        while weight > least, origins[origin].head < origins[origin].records.count,
+        while approximateMemorySize > least, origins[origin].head < origins[origin].records.count,
             origins[origin].records[origins[origin].head].to <= counter
         {
             dropFirst(origin)

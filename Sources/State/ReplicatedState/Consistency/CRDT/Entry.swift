@@ -14,7 +14,9 @@ struct Entry: Sendable {
     init() {}
     init(_ register: Register<ByteString>) { storage = .plain(register) }
 
-    var plain: Register<ByteString>? { if case .plain(let register) = storage { register } else { nil } }
+    var plainRegister: Register<ByteString>? {
+        if case .plain(let register) = storage { register } else { nil }
+    }
     private var box: Box? { if case .boxed(let box) = storage { box } else { nil } }
 
     /// A key's contents for each data type, because replicas may concurrently give it several types. Only one type is visible to
@@ -34,7 +36,7 @@ struct Entry: Sendable {
     }
 
     private final class Box: @unchecked Sendable {
-        // Mutated only while a single entry refers to the box; see `change`.
+        // Mutated only while a single entry refers to the box; see `modifyContents`.
         var contents: Contents
         init(_ contents: Contents) { self.contents = contents }
     }
@@ -45,11 +47,11 @@ struct Entry: Sendable {
     var contents: Contents {
         if let box { return box.contents }
         var contents = Contents()
-        contents.string = plain.map { .one($0) }
+        contents.string = plainRegister.map { .one($0) }
         return contents
     }
 
-    mutating func change<Result>(_ body: (inout Contents) -> Result) -> Result {
+    mutating func modifyContents<Result>(_ body: (inout Contents) -> Result) -> Result {
         var box = takeBox()
         if !isKnownUniquelyReferenced(&box) { box = Box(box.contents) }
         let result = body(&box.contents)
@@ -65,25 +67,25 @@ struct Entry: Sendable {
     /// Whether the entries are unchanged copies of each other, or hold equal plain values.
     func isSame(as other: Entry) -> Bool {
         if let box { return box === other.box }
-        return plain != nil && plain?.dot == other.plain?.dot && other.box == nil
+        return plainRegister != nil && plainRegister?.dot == other.plainRegister?.dot && other.box == nil
     }
 
-    var isEmpty: Bool { box.map { $0.contents.isEmpty } ?? (plain == nil) }
+    var isEmpty: Bool { box.map { $0.contents.isEmpty } ?? (plainRegister == nil) }
 
     /// The data type that is visible to clients; nil if the key has no visible contents.
-    var kind: ContentKind? { box.map { $0.contents.kind } ?? (plain == nil ? nil : .string) }
+    var kind: ContentKind? { box.map { $0.contents.kind } ?? (plainRegister == nil ? nil : .string) }
 
-    var isHidden: Bool { box?.contents.hiddenAt != nil }
+    var isExpiredLocally: Bool { box?.contents.hiddenAt != nil }
 }
 
 extension Entry.Contents {
     var kind: ContentKind? {
-        if string?.isLive ?? false { return .string }
-        if hash.live > 0 { return .hash }
+        if string?.isVisible ?? false { return .string }
+        if hash.visibleCount > 0 { return .hash }
         if !list.isEmpty { return .list }
-        if members.live > 0 { return .set }
-        if scores.live > 0 { return .sorted }
-        if entries.live > 0 { return .stream }
+        if members.visibleCount > 0 { return .set }
+        if scores.visibleCount > 0 { return .sorted }
+        if entries.visibleCount > 0 { return .stream }
         return nil
     }
 
@@ -93,10 +95,10 @@ extension Entry.Contents {
     }
 
     /// Whether the entry holds invisible data, which can be discarded once every replica has seen it.
-    var isUnsettled: Bool {
-        (string.map { !$0.isLive } ?? false) || hash.hollow > 0 || scores.hollow > 0
+    var hasInvisibleData: Bool {
+        (string.map { !$0.isVisible } ?? false) || hash.hollow > 0 || scores.hollow > 0
             || (expiry != nil && kind == nil)
-            || (string?.parts.sums.contains { $0.isHollow } ?? false)
+            || (string?.parts.sums.contains { $0.isFullyRemoved } ?? false)
     }
 
     fileprivate var asPlain: Register<ByteString>? {
@@ -106,12 +108,12 @@ extension Entry.Contents {
         return register
     }
 
-    func shownExpiry(_ replicas: ReplicaTable) -> Expiry {
-        kind == nil ? .never : expiry?.winner(replicas)?.value ?? .never
+    func visibleExpiry(_ replicas: ReplicaTable) -> Expiry {
+        kind == nil ? .never : expiry?.winningRegister(replicas)?.value ?? .never
     }
 
     /// Returns the observed state of all the key's sums, for a change that removes them.
-    func resets(_ replicas: ReplicaTable) -> [Reset] {
+    func resets(_ replicas: ReplicaTable) -> [ObservedSum] {
         (string?.resets(replicas) ?? []) + hash.resets(replicas) + scores.resets(replicas)
     }
 }
@@ -121,7 +123,7 @@ extension Entry.Contents {
 extension Entry {
     /// Calls `body` for every dot (change id) that the entry holds, possibly more than once for the same dot.
     func forEachDot(_ body: (LocalDot) -> Void) {
-        if let plain { return body(plain.dot) }
+        if let plainRegister { return body(plainRegister.dot) }
         guard let box else { return }
         box.contents.string?.forEachDot(body)
         box.contents.expiry?.forEachDot(body)

@@ -5,10 +5,10 @@ struct Change {
     let operation: Operation
     let dot: LocalDot
     let time: HybridTime
-    let context: Context
+    let context: CausalContext
     let replicas: ReplicaTable
     /// Whether applying the change must produce mutations for the keyspace. False for local changes, which the keyspace already has.
-    var reports: Bool { !context.isLocal }
+    var producesMutations: Bool { !context.isLocal }
 }
 
 extension Entry.Contents {
@@ -16,7 +16,7 @@ extension Entry.Contents {
     ///
     /// - Parameter mutations: receives the mutations that update the keyspace to the new contents.
     mutating func apply(_ change: Change, _ mutations: inout [Mutation]) {
-        guard change.reports else {
+        guard change.producesMutations else {
             var none: [Mutation] = []
             perform(change, &none)
             hiddenAt = nil
@@ -24,11 +24,11 @@ extension Entry.Contents {
         }
         let key = change.operation.key
         let before = hiddenAt == nil ? kind : nil
-        let expiryBefore = shownExpiry(change.replicas)
+        let expiryBefore = visibleExpiry(change.replicas)
         var fine: [Mutation] = []
         perform(change, &fine)
         let after = kind
-        let expiry = shownExpiry(change.replicas)
+        let expiry = visibleExpiry(change.replicas)
         if let hidden = hiddenAt {
             // A locally expired key stays hidden from the keyspace until its expiry changes.
             if after != nil, expiry == hidden { return }
@@ -41,11 +41,11 @@ extension Entry.Contents {
             mutations.append(.delete(key))
             return
         case (nil, let shown?):
-            show(shown, of: key, change.replicas, &mutations)
+            appendCreationMutations(shown, of: key, change.replicas, &mutations)
             isReimported = true
         case (let old?, let shown?) where old != shown:
             mutations.append(.delete(key))
-            show(shown, of: key, change.replicas, &mutations)
+            appendCreationMutations(shown, of: key, change.replicas, &mutations)
             isReimported = true
         case (_?, let shown?):
             mutations += fine.filter { $0.contentKind == shown }
@@ -56,32 +56,32 @@ extension Entry.Contents {
     }
 
     /// Appends the mutations that create all contents of one type, for a keyspace that lacks the key.
-    func show(
+    func appendCreationMutations(
         _ kind: ContentKind, of key: ByteString, _ replicas: ReplicaTable, _ mutations: inout [Mutation]
     ) {
         switch kind {
         case .string:
-            if let value = string?.shown(replicas) { mutations.append(.setString(key, value)) }
+            if let value = string?.visibleValue(replicas) { mutations.append(.setString(key, value)) }
         case .hash:
             for field in hash.names {
-                guard let value = hash[field]?.shown(replicas) else { continue }
+                guard let value = hash[field]?.visibleValue(replicas) else { continue }
                 mutations.append(.setField(key, field: field, value))
             }
         case .list:
-            let elements = list.shown(replicas)
+            let elements = list.visibleValues(replicas)
             mutations.append(.insertElements(key, index: 0, elements))
         case .set:
-            for member in members.names where members[member]?.isLive ?? false {
+            for member in members.names where members[member]?.isVisible ?? false {
                 mutations.append(.addMember(key, member))
             }
         case .sorted:
             for member in scores.names {
-                guard let score = scores[member]?.shown(replicas) else { continue }
+                guard let score = scores[member]?.visibleValue(replicas) else { continue }
                 mutations.append(.setScore(key, member: member, score))
             }
         case .stream:
             for id in entries.names {
-                guard let value = entries[id]?.shown(replicas) else { continue }
+                guard let value = entries[id]?.visibleValue(replicas) else { continue }
                 mutations.append(.setEntry(key, id: id, value))
             }
         }
@@ -107,31 +107,33 @@ extension Entry.Contents {
                 $0.put(Register(dot: dot, time: change.time, value: value), context)
             }
         case .addToString(let increment):
-            let base = change.replicas.local(increment.base)
+            let base = change.replicas.localDot(increment.base)
             changeString(change, &mutations) { $0.add(increment, base: base, dot: dot) }
         case .setField(let field, let value, _):
             changeField(field, change, &mutations) {
                 $0.put(Register(dot: dot, time: change.time, value: value), context)
             }
         case .addToField(let field, let increment):
-            let base = change.replicas.local(increment.base)
+            let base = change.replicas.localDot(increment.base)
             changeField(field, change, &mutations) { $0.add(increment, base: base, dot: dot) }
         case .removeField(let field, _): changeField(field, change, &mutations) { $0.remove(context) }
         case .addMember(let member):
-            let wasLive = change.reports && members[member] != nil
-            members.change(member) {
+            let wasLive = change.producesMutations && members[member] != nil
+            members.modifyCell(member) {
                 $0.put(Register(dot: dot, time: change.time, value: Presence()), context)
             }
             if !wasLive { mutations.append(.addMember(key, member)) }
         case .removeMember(let member):
-            members.change(member) { $0.remove(context) }
-            if change.reports, members[member] == nil { mutations.append(.removeMember(key, member)) }
+            members.modifyCell(member) { $0.remove(context) }
+            if change.producesMutations, members[member] == nil {
+                mutations.append(.removeMember(key, member))
+            }
         case .setScore(let member, let bits, _):
             changeScore(member, change, &mutations) {
                 $0.put(Register(dot: dot, time: change.time, value: Score(bits: bits)), context)
             }
         case .addToScore(let member, let increment):
-            let base = change.replicas.local(increment.base)
+            let base = change.replicas.localDot(increment.base)
             changeScore(member, change, &mutations) { $0.add(increment, base: base, dot: dot) }
         case .removeScored(let member, _): changeScore(member, change, &mutations) { $0.remove(context) }
         case .setEntry(let id, let value):
@@ -144,7 +146,7 @@ extension Entry.Contents {
         }
     }
 
-    private mutating func removeExpiry(_ context: Context) {
+    private mutating func removeExpiry(_ context: CausalContext) {
         expiry?.remove(context)
         if expiry?.isEmpty ?? false { expiry = nil }
     }
@@ -155,23 +157,25 @@ extension Entry.Contents {
         let replicas = change.replicas
         removeExpiry(context)
         if string != nil { changeString(change, &mutations) { $0.remove(context) } }
-        for field in hash.removeAll(context, reports: change.reports) {
+        for field in hash.removeAll(context, reports: change.producesMutations) {
             mutations.append(
-                hash[field]?.shown(replicas).map { .setField(key, field: field, $0) }
+                hash[field]?.visibleValue(replicas).map { .setField(key, field: field, $0) }
                     ?? .removeField(key, field: field))
         }
         list.removeAll(change, &mutations)
-        for member in members.removeAll(context, reports: change.reports) where members[member] == nil {
+        for member in members.removeAll(context, reports: change.producesMutations)
+        where members[member] == nil {
             mutations.append(.removeMember(key, member))
         }
-        for member in scores.removeAll(context, reports: change.reports) {
+        for member in scores.removeAll(context, reports: change.producesMutations) {
             mutations.append(
-                scores[member]?.shown(replicas).map { .setScore(key, member: member, $0) }
+                scores[member]?.visibleValue(replicas).map { .setScore(key, member: member, $0) }
                     ?? .removeScored(key, member: member))
         }
-        for id in entries.removeAll(context, reports: change.reports) {
+        for id in entries.removeAll(context, reports: change.producesMutations) {
             mutations.append(
-                entries[id]?.shown(replicas).map { .setEntry(key, id: id, $0) } ?? .removeEntry(key, id: id))
+                entries[id]?.visibleValue(replicas).map { .setEntry(key, id: id, $0) }
+                    ?? .removeEntry(key, id: id))
         }
     }
 
@@ -180,19 +184,21 @@ extension Entry.Contents {
         _ body: (inout Cell<ByteString>) -> Void
     ) {
         let key = change.operation.key
-        guard let value = entries.change(id, change, { $0.shown($1) }, body) else { return }
+        guard let value = entries.change(id, change, { $0.visibleValue($1) }, body) else { return }
         mutations.append(value.map { .setEntry(key, id: id, $0) } ?? .removeEntry(key, id: id))
     }
 
     private mutating func changeString(
         _ change: Change, _ mutations: inout [Mutation], _ body: (inout Cell<ByteString>) -> Void
     ) {
-        let before = change.reports ? string?.shown(change.replicas) : nil
+        let before = change.producesMutations ? string?.visibleValue(change.replicas) : nil
         var cell = string ?? .many(.init())
         string = nil
         body(&cell)
         if !cell.isEmpty { string = cell }
-        guard change.reports, let value = cell.shown(change.replicas), value != before else { return }
+        guard change.producesMutations, let value = cell.visibleValue(change.replicas), value != before else {
+            return
+        }
         mutations.append(.setString(change.operation.key, value))
     }
 
@@ -201,7 +207,7 @@ extension Entry.Contents {
         _ body: (inout Cell<ByteString>) -> Void
     ) {
         let key = change.operation.key
-        guard let value = hash.change(field, change, { $0.shown($1) }, body) else { return }
+        guard let value = hash.change(field, change, { $0.visibleValue($1) }, body) else { return }
         mutations.append(value.map { .setField(key, field: field, $0) } ?? .removeField(key, field: field))
     }
 
@@ -210,7 +216,7 @@ extension Entry.Contents {
         _ body: (inout Cell<Score>) -> Void
     ) {
         let key = change.operation.key
-        guard let score = scores.change(member, change, { $0.shown($1) }, body) else { return }
+        guard let score = scores.change(member, change, { $0.visibleValue($1) }, body) else { return }
         mutations.append(
             score.map { .setScore(key, member: member, $0) } ?? .removeScored(key, member: member))
     }
@@ -225,9 +231,9 @@ extension CellCollection {
         _ name: ByteString, _ change: Change, _ shown: (Cell<Value>, ReplicaTable) -> Shown?,
         _ body: (inout Cell<Value>) -> Void
     ) -> Shown?? {
-        let before = change.reports ? self[name].flatMap { shown($0, change.replicas) } : nil
-        self.change(name, body)
-        guard change.reports else { return nil }
+        let before = change.producesMutations ? self[name].flatMap { shown($0, change.replicas) } : nil
+        self.modifyCell(name, body)
+        guard change.producesMutations else { return nil }
         let after = self[name].flatMap { shown($0, change.replicas) }
         return after == before ? nil : .some(after)
     }

@@ -16,8 +16,8 @@ enum GossipMessage: Hashable, Sendable {
     /// The sender's log no longer holds changes of this origin replica that the recipient needs.
     case truncated(ReplicaID)
     /// Asks how the receiver's state differs from the sender's in these key ranges.
-    case rangesAsked(session: UInt64, round: UInt64, [RangeQuestion])
-    case rangesAnswered(session: UInt64, round: UInt64, [RangeAnswer])
+    case rangesAsked(session: UInt64, round: UInt64, [RangeHashQuery])
+    case rangesAnswered(session: UInt64, round: UInt64, [RangeHashReply])
     /// Requests the stream of the selected key ranges of the receiver's state, starting at this offset.
     case stateWanted(session: UInt64, offset: UInt64)
     case statePiece(StatePiece)
@@ -37,7 +37,7 @@ enum GossipMessage: Hashable, Sendable {
         var birth: HybridTime
         var lastSeal: HybridTime
         /// The replicas that the sender has closed, and the seals (final changes) that it knows, each sorted by replica.
-        var closed: [Closing]
+        var closed: [DepartedReplica]
         var seals: [Seal]
     }
 
@@ -104,21 +104,21 @@ extension GossipMessage {
             replica.encode(into: &out)
         case .stateWanted(let session, let offset):
             out.byte(Kind.stateWanted.rawValue)
-            out.fixed(session)
+            out.fixedUInt64(session)
             out.unsigned(offset)
         case .rangesAsked(let session, let round, let questions):
             out.byte(Kind.rangesAsked.rawValue)
-            out.fixed(session)
+            out.fixedUInt64(session)
             out.unsigned(round)
             for question in questions { question.encode(into: &out) }
         case .rangesAnswered(let session, let round, let answers):
             out.byte(Kind.rangesAnswered.rawValue)
-            out.fixed(session)
+            out.fixedUInt64(session)
             out.unsigned(round)
             out.bytes += answers.map(\.rawValue)
         case .statePiece(let piece):
             out.byte(Kind.statePiece.rawValue)
-            out.fixed(piece.session)
+            out.fixedUInt64(piece.session)
             out.unsigned(piece.offset)
             out.bytes += piece.bytes
         case .refused(let replica, let isPermanent):
@@ -150,41 +150,41 @@ extension GossipMessage {
             self = .acknowledgement(version, reader.remaining > 0 ? try PartProgress(from: &reader) : nil)
         case .truncated: self = .truncated(try ReplicaID(from: &reader))
         case .stateWanted:
-            self = .stateWanted(session: try reader.fixed(), offset: try reader.unsigned())
+            self = .stateWanted(session: try reader.fixedUInt64(), offset: try reader.unsigned())
         case .rangesAsked:
-            let session = try reader.fixed()
+            let session = try reader.fixedUInt64()
             let round = try reader.unsigned()
-            var questions: [RangeQuestion] = []
-            while reader.remaining > 0 { questions.append(try RangeQuestion(from: &reader)) }
+            var questions: [RangeHashQuery] = []
+            while reader.remaining > 0 { questions.append(try RangeHashQuery(from: &reader)) }
             self = .rangesAsked(session: session, round: round, questions)
         case .rangesAnswered:
-            let session = try reader.fixed()
+            let session = try reader.fixedUInt64()
             let round = try reader.unsigned()
-            var answers: [RangeAnswer] = []
-            for byte in try reader.take(reader.remaining) {
-                guard let answer = RangeAnswer(rawValue: byte) else {
+            var answers: [RangeHashReply] = []
+            for byte in try reader.readBytes(reader.remaining) {
+                guard let answer = RangeHashReply(rawValue: byte) else {
                     throw .unknown(what: "answer", value: UInt64(byte))
                 }
                 answers.append(answer)
             }
             self = .rangesAnswered(session: session, round: round, answers)
         case .statePiece:
-            let session = try reader.fixed()
+            let session = try reader.fixedUInt64()
             let offset = try reader.unsigned()
             guard offset <= 1 << 48 else { throw .tooLarge(what: "offset", count: offset) }
-            let bytes = try reader.take(reader.remaining)
+            let bytes = try reader.readBytes(reader.remaining)
             guard !bytes.isEmpty else { throw .truncated(at: reader.offset) }
             self = .statePiece(StatePiece(session: session, offset: offset, bytes: bytes))
         case .refused:
-            let (replica, isPermanent) = try ReplicaID.marked(from: &reader)
+            let (replica, isPermanent) = try ReplicaID.decodeWithFlag(from: &reader)
             self = .refused(replica, isPermanent: isPermanent)
         }
-        try reader.finish()
+        try reader.requireEnd()
     }
 
     private static func deltas(_ reader: inout CompactReader) throws(CompactError) -> [[UInt8]] {
         var deltas: [[UInt8]] = []
-        while reader.remaining > 0 { deltas.append(try reader.take(try reader.count(of: "bytes"))) }
+        while reader.remaining > 0 { deltas.append(try reader.readBytes(try reader.count(of: "bytes"))) }
         guard !deltas.isEmpty else { throw .truncated(at: reader.offset) }
         return deltas
     }
@@ -210,19 +210,19 @@ extension GossipMessage.Digest {
     fileprivate init(from reader: inout CompactReader) throws(CompactError) {
         let flag = try reader.byte()
         guard flag <= 1 else { throw .unknown(what: "flag", value: UInt64(flag)) }
-        group = flag == 1 ? StateGroup(try reader.take(16)) : nil
-        (replica, wantsAnswer) = try ReplicaID.marked(from: &reader)
+        group = flag == 1 ? StateGroup(try reader.readBytes(16)) : nil
+        (replica, wantsAnswer) = try ReplicaID.decodeWithFlag(from: &reader)
         version = try VersionVector(from: &reader)
         number = try reader.unsigned()
         birth = HybridTime(raw: try reader.unsigned())
         lastSeal = HybridTime(raw: try reader.unsigned())
         closed = []
         for _ in 0..<(try reader.count(of: "closed replicas", least: 9)) {
-            let (replica, isRemoved) = try ReplicaID.marked(from: &reader)
+            let (replica, isRemoved) = try ReplicaID.decodeWithFlag(from: &reader)
             guard closed.last.map({ $0.replica < replica }) ?? true else {
                 throw .notCanonical(at: reader.offset)
             }
-            closed.append(Closing(replica: replica, isRemoved: isRemoved))
+            closed.append(DepartedReplica(replica: replica, isRemoved: isRemoved))
         }
         seals = []
         for _ in 0..<(try reader.count(of: "seals", least: 20)) {
@@ -243,7 +243,7 @@ extension GossipMessage.Part {
         from = try reader.counter()
         total = try reader.unsigned()
         offset = try reader.unsigned()
-        bytes = try reader.take(reader.remaining)
+        bytes = try reader.readBytes(reader.remaining)
         guard total <= UInt64(Limits.deltaBytesMaximum) else { throw .tooLarge(what: "delta", count: total) }
         guard !bytes.isEmpty, offset <= total, UInt64(bytes.count) <= total - offset else {
             throw .tooLarge(what: "piece", count: offset)
@@ -259,23 +259,23 @@ extension GossipMessage.PartProgress {
     }
 }
 
-extension RangeQuestion {
+extension RangeHashQuery {
     private static let hashBit: UInt8 = 0x80
 
     fileprivate func encode(into out: inout CompactWriter) {
-        out.byte(range.depth | (hash == nil ? 0 : RangeQuestion.hashBit))
+        out.byte(range.depth | (hash == nil ? 0 : RangeHashQuery.hashBit))
         out.unsigned(range.prefix)
-        if let hash { out.fixed(hash) }
+        if let hash { out.fixedUInt64(hash) }
     }
 
     fileprivate init(from reader: inout CompactReader) throws(CompactError) {
         let head = try reader.byte()
-        let depth = head & ~RangeQuestion.hashBit
+        let depth = head & ~RangeHashQuery.hashBit
         let prefix = try reader.unsigned()
         guard depth <= KeyRange.depthMaximum,
             depth == KeyRange.depthMaximum || prefix >> (4 * UInt64(depth)) == 0
         else { throw .tooLarge(what: "range", count: UInt64(depth)) }
         range = KeyRange(depth: depth, prefix: prefix)
-        hash = head & RangeQuestion.hashBit == 0 ? nil : try reader.fixed()
+        hash = head & RangeHashQuery.hashBit == 0 ? nil : try reader.fixedUInt64()
     }
 }

@@ -12,7 +12,7 @@
 import Primitives
 
 extension StateGossip {
-    struct Pace: Sendable {
+    struct PeerPacing: Sendable {
         var isQuiet = false
         /// The last digest that the peer was sent, and the version vector in the peer's own last digest.
         var told: GossipMessage.Digest?
@@ -25,7 +25,7 @@ extension StateGossip {
     }
 
     /// The round-robin positions for sending digests: the most recently served peer in each category.
-    struct Turns: Sendable {
+    struct DigestRotation: Sendable {
         fileprivate var loud: InstanceID?
         fileprivate var changed: InstanceID?
         fileprivate var idle: InstanceID?
@@ -34,27 +34,27 @@ extension StateGossip {
 
     /// Records a non-gossip message from a peer. The peer counts as quiet from now on, so that its liveness no longer depends on
     /// digests.
-    package mutating func noteQuiet(_ id: InstanceID, at now: MonotonicTime) {
+    package mutating func markQuiet(_ id: InstanceID, at now: MonotonicTime) {
         guard let index = peers.firstIndex(where: { $0.id == id }) else { return }
         peers[index].pace.isQuiet = true
-        peers[index].hear(at: now)
+        peers[index].recordMessage(at: now)
     }
 
     /// Advances the round-robin positions, and returns the indices of the peers that are sent a digest in this round.
-    mutating func takeTurns(_ digest: GossipMessage.Digest) -> Set<Int> {
+    mutating func selectDigestRecipients(_ digest: GossipMessage.Digest) -> Set<Int> {
         var turns = turns
         defer { self.turns = turns }
-        let loud = next(Limits.gossipDigestsMaximum, after: &turns.loud) { !$0.pace.isQuiet }
-        let changed = next(Limits.gossipFewPeers, after: &turns.changed) {
+        let loud = nextPeers(Limits.gossipDigestsMaximum, after: &turns.loud) { !$0.pace.isQuiet }
+        let changed = nextPeers(Limits.gossipFewPeers, after: &turns.changed) {
             $0.pace.isQuiet
                 && ($0.replica == nil || $0.pace.told != digest || $0.pace.reported != digest.version)
         }
         turns.idleRounds = (turns.idleRounds + 1) % max(Limits.gossipIdleRounds, peers.count / 2)
-        let idle = next(turns.idleRounds == 0 ? 1 : 0, after: &turns.idle) { $0.pace.isQuiet }
+        let idle = nextPeers(turns.idleRounds == 0 ? 1 : 0, after: &turns.idle) { $0.pace.isQuiet }
         return Set(loud + changed + idle)
     }
 
-    private func next(_ most: Int, after last: inout InstanceID?, where isDue: (Peer) -> Bool) -> [Int] {
+    private func nextPeers(_ most: Int, after last: inout InstanceID?, where isDue: (Peer) -> Bool) -> [Int] {
         let due: [Int] = peers.indices.filter { isDue(peers[$0]) }
         let first: Int? = due.firstIndex { last?.bytes.lexicographicallyPrecedes(peers[$0].id.bytes) ?? true }
         let chosen: [Int] = (0..<min(most, due.count)).map { due[((first ?? 0) + $0) % due.count] }
@@ -63,27 +63,29 @@ extension StateGossip {
     }
 
     /// Schedules retransmission of deltas, and relaying of other origins' deltas, if the peer lacks them and has made no progress.
-    mutating func repair(
+    mutating func scheduleRepairs(
         _ index: Int, of replica: ReplicaID, at version: VersionVector, _ store: ReplicatedStore,
         _ now: MonotonicTime
     ) {
         let isCrowd: Bool = peers.count > fewPeers
         let isChecked: Bool = !isCrowd || peers[index].pace.checksAt <= now
-        let again: UInt64 = isChecked ? peers[index].rewind() : 0
+        let again: UInt64 = isChecked ? peers[index].rewindStalledOrigins() : 0
         statistics.retransmissions += again
         let direct = Set(peers.compactMap(\.replica))
         let isInTurn: Bool =
-            !isCrowd || relays(to: replica, as: store.replica, among: direct, peers[index].pace)
+            !isCrowd || shouldRelay(to: replica, as: store.replica, among: direct, peers[index].pace)
         var isStalled: Bool = again > 0
         for entry in store.version.entries where entry.replica != store.replica && entry.replica != replica {
             if store.isSealed(entry.replica, for: version) {
-                peers[index].note(entry.replica, entry.counter)
+                peers[index].recordKnown(entry.replica, entry.counter)
                 continue
             }
             guard peers[index].known[entry.replica] < entry.counter else { continue }
-            let stalls: Bool = isChecked && peers[index].stalls(entry.replica)
+            let stalls: Bool = isChecked && peers[index].isStalled(entry.replica)
             isStalled = isStalled || stalls
-            if stalls && isInTurn || !direct.contains(entry.replica) { peers[index].relay(entry.replica) }
+            if stalls && isInTurn || !direct.contains(entry.replica) {
+                peers[index].startRelaying(entry.replica)
+            }
         }
         guard isChecked else { return }
         let stalls: Int = isStalled ? peers[index].pace.stalls + 1 : 0
@@ -94,7 +96,9 @@ extension StateGossip {
 
     /// Returns whether this replica is one of the few whose turn it is to relay to `peer`. All replicas compute the same ranking,
     /// which starts after the peer.
-    private func relays(to peer: ReplicaID, as own: ReplicaID, among direct: Set<ReplicaID>, _ pace: Pace)
+    private func shouldRelay(
+        to peer: ReplicaID, as own: ReplicaID, among direct: Set<ReplicaID>, _ pace: PeerPacing
+    )
         -> Bool
     {
         let rank: Int = direct.count { $0 != peer && $0.hash &- peer.hash < own.hash &- peer.hash }
@@ -104,7 +108,7 @@ extension StateGossip {
 }
 
 extension StateGossip.Peer {
-    mutating func hear(at now: MonotonicTime) { (heardAt, pace.askedAt) = (now, nil) }
+    mutating func recordMessage(at now: MonotonicTime) { (heardAt, pace.askedAt) = (now, nil) }
 }
 
 extension Limits {

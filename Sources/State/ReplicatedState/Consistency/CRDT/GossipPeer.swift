@@ -17,24 +17,24 @@ extension StateGossip {
         var sent = VersionVector()
         /// The peer's version vector at the last check of its progress.
         var lastDigest: VersionVector?
-        var pace = Pace()
+        var pace = PeerPacing()
         /// The other origin replicas whose deltas are being relayed to the peer.
         var relays: [ReplicaID] = []
-        var flights: [Flight] = []
+        var flights: [InFlightMessage] = []
         var inFlight = 0
         /// The progress in sending a delta that doesn't fit in one message. That delta is the next one of its origin.
         var partial: GossipMessage.PartProgress?
         /// Whether a piece of a large delta has been acknowledged since the last digest.
         var hasProgressed = false
-        var assembly = PartAssembly()
+        var assembly = DeltaReassembly()
         /// Whether the peer has been notified, since its last digest, that the log lacks deltas that it needs.
         var isToldTruncated = false
         /// Whether the peer last reported that it rejects this replica's messages.
         var refuses = false
-        var fetch: StateFetch?
-        var serve: StateServe?
+        var fetch: IncomingStateTransfer?
+        var serve: OutgoingStateTransfer?
 
-        struct Flight: Sendable {
+        struct InFlightMessage: Sendable {
             var origin: ReplicaID
             var to: UInt64
             /// The end offset of the piece within its delta; nil if whole deltas were sent.
@@ -47,12 +47,12 @@ extension StateGossip {
 }
 
 extension StateGossip.Peer {
-    mutating func note(_ origin: ReplicaID, _ counter: UInt64) {
+    mutating func recordKnown(_ origin: ReplicaID, _ counter: UInt64) {
         if known[origin] < counter { known[origin] = counter }
         if sent[origin] < counter { sent[origin] = counter }
     }
 
-    mutating func relay(_ origin: ReplicaID) {
+    mutating func startRelaying(_ origin: ReplicaID) {
         if !relays.contains(origin) {
             relays.append(origin)
             relays.sort()
@@ -60,13 +60,13 @@ extension StateGossip.Peer {
     }
 
     /// Returns whether the peer has made no progress on this origin's changes since its last digest.
-    func stalls(_ origin: ReplicaID) -> Bool {
+    func isStalled(_ origin: ReplicaID) -> Bool {
         lastDigest.map { $0[origin] == known[origin] } ?? false
     }
 
     /// Resets the send position of each stalled origin to what the peer has acknowledged. Returns the number of origins that will
     /// be retransmitted.
-    mutating func rewind() -> UInt64 {
+    mutating func rewindStalledOrigins() -> UInt64 {
         guard let last = lastDigest else { return 0 }
         var again: UInt64 = 0
         for entry in sent.entries where entry.counter > known[entry.replica] {
@@ -86,7 +86,7 @@ extension StateGossip.Peer {
     }
 
     mutating func acknowledge(_ version: VersionVector, _ progress: GossipMessage.PartProgress?) {
-        for entry in version.entries { note(entry.replica, entry.counter) }
+        for entry in version.entries { recordKnown(entry.replica, entry.counter) }
         flights.removeAll { flight in
             if known[flight.origin] >= flight.to { return true }
             guard let progress, let end = flight.end else { return false }
@@ -102,13 +102,13 @@ extension StateGossip.Peer {
 
 extension StateGossip {
     /// Sends the local and relayed deltas that the peer lacks, as far as the window allows.
-    mutating func pump(_ index: Int, _ store: ReplicatedStore, _ effects: inout [Effect]) {
+    mutating func sendPendingDeltas(_ index: Int, _ store: ReplicatedStore, _ effects: inout [Effect]) {
         // Send nothing before the peer's first digest, because its version is unknown until then.
         guard peers[index].lastDigest != nil else { return }
-        push(store.replica, index, store, &effects)
+        sendDeltas(store.replica, index, store, &effects)
         for origin in peers[index].relays {
             let before = peers[index].sent[origin]
-            push(origin, index, store, &effects)
+            sendDeltas(origin, index, store, &effects)
             statistics.relayed += peers[index].sent[origin] &- before
             if peers[index].sent[origin] >= store.counter(of: origin) {
                 peers[index].relays.removeAll { $0 == origin }
@@ -116,7 +116,7 @@ extension StateGossip {
         }
     }
 
-    private mutating func push(
+    private mutating func sendDeltas(
         _ origin: ReplicaID, _ index: Int, _ store: ReplicatedStore, _ effects: inout [Effect]
     ) {
         while peers[index].inFlight < Limits.gossipInFlightBytesMaximum,
@@ -129,7 +129,7 @@ extension StateGossip {
             }
             guard let first = records.first else { return }
             if first.bytes.count > Limits.gossipMessageBytesMaximum - GossipMessage.overhead {
-                pushPart(first, origin, index, &effects)
+                sendDeltaPiece(first, origin, index, &effects)
                 continue
             }
             var deltas: [[UInt8]] = []
@@ -145,13 +145,13 @@ extension StateGossip {
                 deltas = [first.bytes]
                 to = first.to
             }
-            fly(origin, to, nil, deltas.reduce(0) { $0 + $1.count }, index)
+            recordInFlight(origin, to, nil, deltas.reduce(0) { $0 + $1.count }, index)
             peers[index].sent[origin] = to
             send(.deltas(deltas), index, &effects)
         }
     }
 
-    private mutating func pushPart(
+    private mutating func sendDeltaPiece(
         _ record: DeltaLog.Record, _ origin: ReplicaID, _ index: Int, _ effects: inout [Effect]
     ) {
         var progress = GossipMessage.PartProgress(origin: origin, from: record.from, offset: 0)
@@ -161,7 +161,7 @@ extension StateGossip {
         let start = Int(progress.offset)
         let end = min(
             start + Limits.gossipMessageBytesMaximum - GossipMessage.overhead, record.bytes.count)
-        fly(origin, record.to, UInt64(end), end - start, index)
+        recordInFlight(origin, record.to, UInt64(end), end - start, index)
         progress.offset = UInt64(end)
         peers[index].partial = progress
         if end == record.bytes.count {
@@ -176,8 +176,10 @@ extension StateGossip {
             index, &effects)
     }
 
-    private mutating func fly(_ origin: ReplicaID, _ to: UInt64, _ end: UInt64?, _ bytes: Int, _ index: Int) {
-        peers[index].flights.append(Peer.Flight(origin: origin, to: to, end: end, bytes: bytes))
+    private mutating func recordInFlight(
+        _ origin: ReplicaID, _ to: UInt64, _ end: UInt64?, _ bytes: Int, _ index: Int
+    ) {
+        peers[index].flights.append(Peer.InFlightMessage(origin: origin, to: to, end: end, bytes: bytes))
         peers[index].inFlight += bytes
     }
 }
@@ -191,7 +193,7 @@ extension ReplicatedStore {
 }
 
 /// Reassembles one delta at a time from its pieces. Pieces may arrive in any order within the sender's window.
-struct PartAssembly: Sendable {
+struct DeltaReassembly: Sendable {
     private(set) var bytes: [UInt8] = []
     private var origin: ReplicaID?
     private var from: UInt64 = 0
@@ -201,7 +203,7 @@ struct PartAssembly: Sendable {
     /// Adds a piece. Returns the whole delta once all its pieces have arrived, and nil until then.
     mutating func add(_ part: GossipMessage.Part) -> [UInt8]? {
         if origin != part.origin || from != part.from || total != part.total {
-            self = PartAssembly()
+            self = DeltaReassembly()
             origin = part.origin
             from = part.from
             total = part.total
@@ -219,7 +221,7 @@ struct PartAssembly: Sendable {
         }
         waiting.removeAll { $0.offset < UInt64(bytes.count) }
         guard UInt64(bytes.count) == total else { return nil }
-        defer { self = PartAssembly() }
+        defer { self = DeltaReassembly() }
         return bytes
     }
 }

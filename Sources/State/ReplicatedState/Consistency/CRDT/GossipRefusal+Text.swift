@@ -47,7 +47,7 @@ extension JoinError: CustomStringConvertible {
     }
 }
 
-extension DoubtfulValues: CustomStringConvertible {
+extension PossiblyDeletedValues: CustomStringConvertible {
     package var description: String {
         let names: [String] = keys.map {
             String(decoding: $0.bytes.prefix(100), as: UTF8.self).debugDescription

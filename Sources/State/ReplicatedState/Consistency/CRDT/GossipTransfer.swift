@@ -6,7 +6,7 @@
 
 import Primitives
 
-struct StateFetch: Sendable {
+struct IncomingStateTransfer: Sendable {
     let session: UInt64
     var comparison: RangeComparison
     @Boxed var state = StateImport()
@@ -20,9 +20,9 @@ struct StateFetch: Sendable {
     var progress: UInt64 { comparison.round &+ offset }
 }
 
-struct StateServe: Sendable {
+struct OutgoingStateTransfer: Sendable {
     let session: UInt64
-    let ranges: StateRanges
+    let ranges: StateRangeHashes
     var taken: Set<KeyRange> = []
     /// The export of the selected key ranges, which is created at the first request for the stream.
     var export: StateExport?
@@ -41,7 +41,7 @@ extension StateGossip {
     mutating func beginTransfer(
         _ origin: ReplicaID, _ index: Int, _ store: ReplicatedStore, _ now: Now, _ effects: inout [Effect]
     ) {
-        if store.hasAll(of: origin) {
+        if store.hasAllChanges(of: origin) {
             // This replica has all changes of the sealed origin, although its version vector omits them. Acknowledge them,
             // because the peer would otherwise report this origin again each second, and never the other gaps in its log.
             var all = VersionVector()
@@ -59,13 +59,16 @@ extension StateGossip {
         var name = StableHash()
         name.combine(now.monotonic.nanoseconds)
         name.combine(sessions)
-        let fetch = StateFetch(session: name.value, comparison: RangeComparison(StateRanges(store)))
+        let fetch = IncomingStateTransfer(
+            session: name.value, comparison: RangeComparison(StateRangeHashes(store)))
         peers[index].fetch = fetch
-        ask(fetch, index, &effects)
+        sendTransferRequest(fetch, index, &effects)
     }
 
     /// Sends the transfer's next request, or repeats the last one.
-    private mutating func ask(_ fetch: StateFetch, _ index: Int, _ effects: inout [Effect]) {
+    private mutating func sendTransferRequest(
+        _ fetch: IncomingStateTransfer, _ index: Int, _ effects: inout [Effect]
+    ) {
         if fetch.comparison.isFinished {
             send(.stateWanted(session: fetch.session, offset: fetch.offset), index, &effects)
         } else {
@@ -86,7 +89,7 @@ extension StateGossip {
             fetch.idleTicks += 1
             if fetch.idleTicks > 5 { return }
             fetch.asked = fetch.offset
-            ask(fetch, index, &effects)
+            sendTransferRequest(fetch, index, &effects)
         } else {
             fetch.idleTicks = 0
         }
@@ -94,17 +97,17 @@ extension StateGossip {
         peers[index].fetch = fetch
     }
 
-    mutating func answer(
-        _ session: UInt64, _ round: UInt64, _ questions: [RangeQuestion], _ index: Int,
+    mutating func answerRangeQueries(
+        _ session: UInt64, _ round: UInt64, _ questions: [RangeHashQuery], _ index: Int,
         _ store: ReplicatedStore, _ effects: inout [Effect]
     ) {
         if peers[index].serve?.session != session, round == 1 {
-            peers[index].serve = StateServe(session: session, ranges: StateRanges(store))
+            peers[index].serve = OutgoingStateTransfer(session: session, ranges: StateRangeHashes(store))
         }
         guard var serve = peers[index].serve, serve.session == session, serve.export == nil else { return }
         peers[index].serve = nil
         serve.idleTicks = 0
-        var answers: [RangeAnswer] = []
+        var answers: [RangeHashReply] = []
         for question in questions {
             let answer = serve.ranges.answer(question)
             if answer == .taken { serve.taken.insert(question.range) }
@@ -118,15 +121,18 @@ extension StateGossip {
     }
 
     mutating func receiveAnswers(
-        _ session: UInt64, _ round: UInt64, _ answers: [RangeAnswer], _ index: Int, _ effects: inout [Effect]
+        _ session: UInt64, _ round: UInt64, _ answers: [RangeHashReply], _ index: Int,
+        _ effects: inout [Effect]
     ) {
         guard var fetch = peers[index].fetch, fetch.session == session else { return }
         peers[index].fetch = nil
-        if fetch.comparison.receive(answers, round: round) { ask(fetch, index, &effects) }
+        if fetch.comparison.receive(answers, round: round) { sendTransferRequest(fetch, index, &effects) }
         peers[index].fetch = fetch
     }
 
-    mutating func serve(_ session: UInt64, _ offset: UInt64, _ index: Int, _ effects: inout [Effect]) {
+    mutating func sendStatePieces(
+        _ session: UInt64, _ offset: UInt64, _ index: Int, _ effects: inout [Effect]
+    ) {
         guard var serve = peers[index].serve, serve.session == session else { return }
         peers[index].serve = nil
         serve.idleTicks = 0
@@ -134,7 +140,7 @@ extension StateGossip {
             serve.offset += UInt64(first.count)
             serve.pieces.removeFirst()
         }
-        serve.fill(StateGossip.windowPieces, StateGossip.pieceBytes)
+        serve.fillWindow(StateGossip.windowPieces, StateGossip.pieceBytes)
         if serve.offset == offset {
             var start = offset
             for piece in serve.pieces {
@@ -169,7 +175,7 @@ extension StateGossip {
             effects.append(.refused(peers[index].id, .malformed(error)))
             return
         }
-        if fetch.state.isComplete { return finish(fetch, index, &store, now, &effects) }
+        if fetch.state.isComplete { return mergeImportedState(fetch, index, &store, now, &effects) }
         let window = UInt64(StateGossip.windowPieces * StateGossip.pieceBytes)
         if fetch.offset >= fetch.asked + window {
             fetch.asked = fetch.offset
@@ -178,14 +184,14 @@ extension StateGossip {
         peers[index].fetch = fetch
     }
 
-    private mutating func finish(
-        _ fetch: StateFetch, _ index: Int, _ store: inout ReplicatedStore, _ now: Now,
+    private mutating func mergeImportedState(
+        _ fetch: IncomingStateTransfer, _ index: Int, _ store: inout ReplicatedStore, _ now: Now,
         _ effects: inout [Effect]
     ) {
         do throws(JoinError) {
             // Abandon the import if a replica index was freed since the comparison, because a reused index would refer to the
             // wrong replica.
-            let held = fetch.comparison.held()
+            let held = fetch.comparison.unchangedState()
             guard held.own.replicas.removals == store.replicas.removals else { return }
             let (mutations, doubtful) = try store.merge(fetch.state, held, at: now)
             effects.append(.reconciled)
@@ -196,13 +202,13 @@ extension StateGossip {
             return
         }
         let digest = digest(store)
-        for peer in peers.indices { tell(digest, wantsAnswer: true, peer, now, &effects) }
+        for peer in peers.indices { sendDigest(digest, wantsAnswer: true, peer, now, &effects) }
     }
 }
 
-extension StateServe {
+extension OutgoingStateTransfer {
     /// Produces pieces until the window of unacknowledged pieces is full.
-    fileprivate mutating func fill(_ count: Int, _ bytes: Int) {
+    fileprivate mutating func fillWindow(_ count: Int, _ bytes: Int) {
         var export = export ?? StateExport(ranges.store, keys: taken.flatMap { ranges.keys(in: $0) })
         while pieces.count < count, !isFinished {
             if let piece = export.next(bytes) { pieces.append(piece) } else { isFinished = true }

@@ -12,7 +12,7 @@ struct ListContent: Sendable {
     }
 
     private var leaves: [[Element]] = []
-    private var counts = IndexedCounts()
+    private var counts = FenwickTree()
     private(set) var count = 0
 
     var isEmpty: Bool { count == 0 }
@@ -28,13 +28,13 @@ struct ListContent: Sendable {
             start = end
         }
         count = elements.count
-        counts = IndexedCounts(leaves.map(\.count))
+        counts = FenwickTree(leaves.map(\.count))
     }
 
     var elements: [Element] { leaves.flatMap { $0 } }
 
-    func shown(_ replicas: ReplicaTable) -> [ByteString] {
-        leaves.flatMap { $0.compactMap { $0.cell.winner(replicas)?.value } }
+    func visibleValues(_ replicas: ReplicaTable) -> [ByteString] {
+        leaves.flatMap { $0.compactMap { $0.cell.winningRegister(replicas)?.value } }
     }
 
     subscript(index: Int) -> Element {
@@ -74,28 +74,29 @@ extension ListContent {
         let (leaf, offset, isThere) = search(position, ListOrder(replicas: change.replicas))
         guard isThere else {
             insert(Element(position: position, cell: .one(register)), leaf, offset)
-            if change.reports {
-                mutations.noteInsertion(key, index(of: position, change.replicas), register.value)
+            if change.producesMutations {
+                mutations.appendInsertion(key, index(of: position, change.replicas), register.value)
             }
             return
         }
-        let before = leaves[leaf][offset].cell.winner(change.replicas)?.value
+        let before = leaves[leaf][offset].cell.winningRegister(change.replicas)?.value
         leaves[leaf][offset].cell.put(register, change.context)
-        let after = leaves[leaf][offset].cell.winner(change.replicas)?.value
-        guard change.reports, let after, after != before else { return }
-        mutations.append(.setElement(key, index: counts.before(leaf) + offset, after))
+        let after = leaves[leaf][offset].cell.winningRegister(change.replicas)?.value
+        guard change.producesMutations, let after, after != before else { return }
+        mutations.append(.setElement(key, index: counts.prefixSum(leaf) + offset, after))
     }
 
     private mutating func remove(_ position: ListPosition, _ change: Change, _ mutations: inout [Mutation]) {
         let (leaf, offset, isThere) = search(position, ListOrder(replicas: change.replicas))
         guard isThere else { return }
-        let before = leaves[leaf][offset].cell.winner(change.replicas)?.value
+        let before = leaves[leaf][offset].cell.winningRegister(change.replicas)?.value
         leaves[leaf][offset].cell.remove(change.context)
-        let index = counts.before(leaf) + offset
+        let index = counts.prefixSum(leaf) + offset
         if leaves[leaf][offset].cell.isEmpty {
             removeElement(leaf, offset)
-            if change.reports { mutations.noteRemoval(change.operation.key, index) }
-        } else if change.reports, let after = leaves[leaf][offset].cell.winner(change.replicas)?.value,
+            if change.producesMutations { mutations.appendRemoval(change.operation.key, index) }
+        } else if change.producesMutations,
+            let after = leaves[leaf][offset].cell.winningRegister(change.replicas)?.value,
             after != before
         {
             mutations.append(.setElement(change.operation.key, index: index, after))
@@ -108,13 +109,15 @@ extension ListContent {
         var left: [Element] = []
         for element in elements {
             var element = element
-            let before = element.cell.winner(change.replicas)?.value
+            let before = element.cell.winningRegister(change.replicas)?.value
             element.cell.remove(change.context)
             if element.cell.isEmpty {
-                if change.reports { mutations.noteRemoval(change.operation.key, left.count) }
+                if change.producesMutations { mutations.appendRemoval(change.operation.key, left.count) }
                 continue
             }
-            if change.reports, let after = element.cell.winner(change.replicas)?.value, after != before {
+            if change.producesMutations, let after = element.cell.winningRegister(change.replicas)?.value,
+                after != before
+            {
                 mutations.append(.setElement(change.operation.key, index: left.count, after))
             }
             left.append(element)
@@ -159,14 +162,14 @@ extension ListContent {
 
     private func index(of position: ListPosition, _ replicas: ReplicaTable) -> Int {
         let (leaf, offset, _) = search(position, ListOrder(replicas: replicas))
-        return counts.before(leaf) + offset
+        return counts.prefixSum(leaf) + offset
     }
 
     private mutating func insert(_ element: Element, _ leaf: Int, _ offset: Int) {
         count += 1
         guard leaf < leaves.count else {
             leaves.append([element])
-            counts = IndexedCounts(leaves.map(\.count))
+            counts = FenwickTree(leaves.map(\.count))
             return
         }
         leaves[leaf].insert(element, at: offset)
@@ -177,7 +180,7 @@ extension ListContent {
         leaves.insert(Array(leaves[leaf][half...]), at: leaf + 1)
         // Copy the remaining elements to release memory, because the last insertion has doubled the leaf's capacity.
         leaves[leaf] = Array(leaves[leaf][..<half])
-        counts = IndexedCounts(leaves.map(\.count))
+        counts = FenwickTree(leaves.map(\.count))
     }
 
     private mutating func removeElement(_ leaf: Int, _ offset: Int) {
@@ -194,12 +197,12 @@ extension ListContent {
         } else {
             return
         }
-        counts = IndexedCounts(leaves.map(\.count))
+        counts = FenwickTree(leaves.map(\.count))
     }
 }
 
 extension [Mutation] {
-    fileprivate mutating func noteInsertion(_ key: ByteString, _ index: Int, _ value: ByteString) {
+    fileprivate mutating func appendInsertion(_ key: ByteString, _ index: Int, _ value: ByteString) {
         // Remove the previous insertion before extending it, so that its elements aren't copied.
         var run = takeInsertion(into: key, endingAt: index) ?? (index, [])
         run.1.append(value)
@@ -213,7 +216,7 @@ extension [Mutation] {
         return (start, values)
     }
 
-    fileprivate mutating func noteRemoval(_ key: ByteString, _ index: Int) {
+    fileprivate mutating func appendRemoval(_ key: ByteString, _ index: Int) {
         if case .removeElements(key, index: index, let count)? = last {
             removeLast()
             append(.removeElements(key, index: index, count: count + 1))
@@ -224,7 +227,7 @@ extension [Mutation] {
 }
 
 /// A binary indexed (Fenwick) tree over counts: gives prefix sums, and locates the nth item.
-struct IndexedCounts: Sendable {
+struct FenwickTree: Sendable {
     private var tree: [Int] = []
 
     init() {}
@@ -246,7 +249,7 @@ struct IndexedCounts: Sendable {
     }
 
     /// Returns the sum of the counts before `index`.
-    func before(_ index: Int) -> Int {
+    func prefixSum(_ index: Int) -> Int {
         var sum = 0
         var end = index
         while end > 0 {

@@ -37,7 +37,7 @@ struct ListPosition: Sendable {
     init?(_ path: ListPath, _ replicas: ReplicaTable) {
         var steps: [Step] = []
         for step in path.steps {
-            let dot = replicas.local(step.dot)
+            let dot = replicas.localDot(step.dot)
             guard dot != .none else { return nil }
             steps.append(Step(digit: step.digit, dot: dot, offset: step.offset))
         }
@@ -65,7 +65,7 @@ struct ListPosition: Sendable {
     func path(_ replicas: ReplicaTable) -> ListPath {
         ListPath(
             steps: steps.map {
-                ListPath.Step(digit: $0.digit, dot: replicas.dot($0.dot), offset: $0.offset)
+                ListPath.Step(digit: $0.digit, dot: replicas.globalDot($0.dot), offset: $0.offset)
             })
     }
 }
@@ -87,14 +87,16 @@ struct ListOrder {
 
     private func compare(_ left: ListPosition.Step, _ right: ListPosition.Step) -> Int {
         if left.digit != right.digit { return left.digit < right.digit ? -1 : 1 }
-        if left.dot != right.dot { return replicas.dot(left.dot) < replicas.dot(right.dot) ? -1 : 1 }
+        if left.dot != right.dot {
+            return replicas.globalDot(left.dot) < replicas.globalDot(right.dot) ? -1 : 1
+        }
         if left.offset != right.offset { return left.offset < right.offset ? -1 : 1 }
         return 0
     }
 
     /// Returns a new position between two adjacent elements (nil at an end of the list), for an insertion by the change `dot` at
     /// `time`.
-    func between(
+    func positionBetween(
         _ left: ListPosition?, _ right: ListPosition?, _ dot: LocalDot, _ time: HybridTime
     ) -> ListPosition {
         let now = Int64(truncatingIfNeeded: time.raw)

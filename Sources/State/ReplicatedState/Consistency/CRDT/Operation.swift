@@ -7,7 +7,7 @@
 //   context covers. That makes an observed remove of a million members as short as its key.
 //
 //   The one thing that can't be derived in this way is how much of another replica's sum of increments had been seen, because
-//   sums grow in place. An operation that removes or overwrites counters therefore carries a `Reset` for each.
+//   sums grow in place. An operation that removes or overwrites counters therefore carries a `ObservedSum` for each.
 
 package enum ContentKind: UInt8, CaseIterable, Sendable {
     // If replicas have concurrently given a key several types, the type that comes first in this order is visible.
@@ -16,7 +16,7 @@ package enum ContentKind: UInt8, CaseIterable, Sendable {
 }
 
 /// The part of one replica's sum of increments that a removal had observed: up to the change `last`, at which the sum was `total`.
-struct Reset: Hashable, Sendable {
+struct ObservedSum: Hashable, Sendable {
     /// The dot (id) of the sum's first change, which identifies the sum.
     var start: Dot
     var last: UInt64
@@ -36,22 +36,22 @@ struct Increment: Hashable, Sendable {
 
 struct Operation: Hashable, Sendable {
     enum Action: Hashable, Sendable {
-        case deleteAll([Reset])
-        case delete([Reset])
+        case deleteAll([ObservedSum])
+        case delete([ObservedSum])
         /// A deletion because the key has expired.
-        case expire([Reset])
+        case expire([ObservedSum])
         /// Sets the key's expiry, in milliseconds since 1970; nil for no expiry.
         case setExpiry(Int64?)
-        case setString(ByteString, [Reset])
+        case setString(ByteString, [ObservedSum])
         case addToString(Increment)
-        case setField(ByteString, ByteString, [Reset])
+        case setField(ByteString, ByteString, [ObservedSum])
         case addToField(ByteString, Increment)
-        case removeField(ByteString, [Reset])
+        case removeField(ByteString, [ObservedSum])
         case addMember(ByteString)
         case removeMember(ByteString)
-        case setScore(ByteString, UInt64, [Reset])
+        case setScore(ByteString, UInt64, [ObservedSum])
         case addToScore(ByteString, Increment)
-        case removeScored(ByteString, [Reset])
+        case removeScored(ByteString, [ObservedSum])
         /// Sets a stream's entry, given its id and value.
         case setEntry(ByteString, ByteString)
         case removeEntry(ByteString)

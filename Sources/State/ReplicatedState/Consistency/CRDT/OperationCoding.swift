@@ -41,7 +41,7 @@ extension Operation {
         }
     }
 
-    private var resets: [Reset] {
+    private var resets: [ObservedSum] {
         switch action {
         case .deleteAll(let resets), .delete(let resets), .expire(let resets), .setString(_, let resets),
             .setField(_, _, let resets), .removeField(_, let resets), .setScore(_, _, let resets),
@@ -102,7 +102,7 @@ extension Operation {
             out.string(name)
         case .setScore(let member, let score, _):
             out.string(member)
-            out.fixed(score)
+            out.fixedUInt64(score)
         case .addToScore(let member, let increment):
             out.string(member)
             increment.encode(into: &out, table, isFloating: true)
@@ -130,19 +130,19 @@ extension Operation {
             throw .unknown(what: "operation", value: UInt64(head & 0x3F))
         }
         let key = code.hasKey ? try reader.string() : ByteString([])
-        var action = try Operation.body(of: code, &reader, table)
+        var action = try Operation.decodeAction(of: code, &reader, table)
         if head & Operation.resetsBit != 0 {
             let count = try reader.count(of: "resets", least: 4)
             guard count > 0 else { throw .notCanonical(at: start) }
-            var resets: [Reset] = []
-            for _ in 0..<count { resets.append(try Reset(from: &reader, table)) }
+            var resets: [ObservedSum] = []
+            for _ in 0..<count { resets.append(try ObservedSum(from: &reader, table)) }
             guard let with = action.with(resets) else { throw .notCanonical(at: start) }
             action = with
         }
         self.init(key: key, isFresh: head & Operation.freshBit != 0, action: action)
     }
 
-    private static func body(
+    private static func decodeAction(
         of code: Code, _ reader: inout CompactReader, _ table: [ReplicaID]
     ) throws(CompactError) -> Action {
         switch code {
@@ -163,9 +163,9 @@ extension Operation {
         case .addToScore:
             .addToScore(try reader.string(), try Increment(from: &reader, table, isFloating: true))
         case .removeScored: .removeScored(try reader.string(), [])
-        case .insert: try insertion(&reader, table)
+        case .insert: try decodeInsertion(&reader, table)
         case .setElement: .setElement(try ListPath(from: &reader, table), try reader.string())
-        case .removeElements: .removeElements(try paths(&reader, table))
+        case .removeElements: .removeElements(try decodePaths(&reader, table))
         case .seal: .seal(try Dot(from: &reader, table))
         case .begin: .begin
         case .setEntry: .setEntry(try reader.string(), try reader.string())
@@ -173,7 +173,7 @@ extension Operation {
         }
     }
 
-    private static func insertion(
+    private static func decodeInsertion(
         _ reader: inout CompactReader, _ table: [ReplicaID]
     ) throws(CompactError) -> Action {
         let path = try ListPath(from: &reader, table)
@@ -185,7 +185,7 @@ extension Operation {
         return .insert(path, values)
     }
 
-    private static func paths(
+    private static func decodePaths(
         _ reader: inout CompactReader, _ table: [ReplicaID]
     ) throws(CompactError) -> [ListPath] {
         let count = try reader.count(of: "elements")
@@ -197,7 +197,7 @@ extension Operation {
 
 extension Operation.Action {
     /// Returns the action with these resets, or nil if this kind of action can't carry resets.
-    fileprivate func with(_ resets: [Reset]) -> Operation.Action? {
+    fileprivate func with(_ resets: [ObservedSum]) -> Operation.Action? {
         switch self {
         case .deleteAll: .deleteAll(resets)
         case .delete: .delete(resets)
@@ -237,23 +237,23 @@ extension CompactReader {
     }
 
     mutating func score() throws(CompactError) -> UInt64 {
-        let bits = try fixed()
+        let bits = try fixedUInt64()
         guard !Double(bitPattern: bits).isNaN else { throw .unknown(what: "score", value: bits) }
         return bits
     }
 }
 
-extension Reset {
+extension ObservedSum {
     fileprivate func encode(into out: inout CompactWriter, _ table: [ReplicaID]) {
         start.encode(into: &out, table)
         out.unsigned(last)
-        out.fixed(total)
+        out.fixedUInt64(total)
     }
 
     fileprivate init(from reader: inout CompactReader, _ table: [ReplicaID]) throws(CompactError) {
         start = try Dot(from: &reader, table)
         last = try reader.counter()
-        total = try reader.fixed()
+        total = try reader.fixedUInt64()
     }
 }
 
@@ -262,7 +262,7 @@ extension Increment {
         out.unsigned(start << 1 | (base == nil ? 0 : 1))
         base?.encode(into: &out, table)
         for bits in [amount, before] {
-            if isFloating { out.fixed(bits) } else { out.signed(Int64(bitPattern: bits)) }
+            if isFloating { out.fixedUInt64(bits) } else { out.signed(Int64(bitPattern: bits)) }
         }
     }
 

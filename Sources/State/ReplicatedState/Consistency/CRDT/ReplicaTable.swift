@@ -52,10 +52,10 @@ struct ReplicaTable: Sendable {
         positions[replica] = index
     }
 
-    func dot(_ dot: LocalDot) -> Dot { Dot(names[dot.replica], dot.counter) }
+    func globalDot(_ dot: LocalDot) -> Dot { Dot(names[dot.replica], dot.counter) }
 
     /// Converts a dot to its local form. Returns `none` for a dot of an unknown replica, which can't be in any cell.
-    func local(_ dot: Dot?) -> LocalDot {
+    func localDot(_ dot: Dot?) -> LocalDot {
         guard let dot, let position = position(of: dot.replica) else { return .none }
         return LocalDot(position, dot.counter)
     }
@@ -63,7 +63,7 @@ struct ReplicaTable: Sendable {
     /// Returns whether a value wins over a concurrent one. Unless the value type decides, the later wins, and on a tie the one
     /// from the lower replica id.
     func prefers<Value>(_ one: Register<Value>, to other: Register<Value>) -> Bool {
-        if let decided = one.value.precedes(other.value) { return decided }
+        if let decided = one.value.winsOver(other.value) { return decided }
         if one.time != other.time { return one.time > other.time }
         return names[one.dot.replica] < names[other.dot.replica]
     }

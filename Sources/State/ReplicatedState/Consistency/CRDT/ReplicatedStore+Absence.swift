@@ -15,8 +15,8 @@
 import Primitives
 
 /// The state of unreachable replicas.
-struct Absences: Sendable {
-    struct Farewell: Sendable {
+struct AbsentReplicas: Sendable {
+    struct ShutdownNotice: Sendable {
         /// The counter of the departing replica's last change.
         var counter: UInt64
         /// The time at which the shutdown notice arrived.
@@ -27,9 +27,9 @@ struct Absences: Sendable {
     private(set) var since: [Int: MonotonicTime] = [:]
     /// The indices of the replicas that have been absent for so long that only minimal data is retained for them.
     private(set) var away: Set<Int> = []
-    var farewells: [ReplicaID: Farewell] = [:]
+    var farewells: [ReplicaID: ShutdownNotice] = [:]
 
-    mutating func note(_ absent: [Int], at time: MonotonicTime) {
+    mutating func update(_ absent: [Int], at time: MonotonicTime) {
         var now: [Int: MonotonicTime] = [:]
         for position in absent { now[position] = since[position] ?? time }
         since = now
@@ -44,11 +44,11 @@ struct Absences: Sendable {
 
 extension ReplicatedStore {
     /// Updates which replicas are absent. `present` lists the replicas that are reachable now.
-    package mutating func note(present: [ReplicaID], at time: MonotonicTime) {
+    package mutating func updatePresence(present: [ReplicaID], at time: MonotonicTime) {
         let absent = standings.indices.dropFirst().filter {
             isLive($0) && !present.contains(replicas.names[$0])
         }
-        absences.note(absent, at: time)
+        absences.update(absent, at: time)
     }
 
     // MARK: Clean shutdowns
@@ -58,25 +58,27 @@ extension ReplicatedStore {
     /// holds.
     ///
     /// - Returns: the delta for the other replicas and the durable log; nil if the previous change already depends on everything.
-    mutating func conclude(at now: Now) -> Delta? { advancedReplicas.isEmpty ? nil : announce(at: now) }
+    mutating func writeFinalChange(at now: Now) -> Delta? {
+        advancedReplicas.isEmpty ? nil : writeNoOp(at: now)
+    }
 
     /// Records a replica's announcement that it is shutting down, and that `counter` is its last change.
-    mutating func hearFarewell(of replica: ReplicaID, after counter: UInt64, at time: MonotonicTime) {
+    mutating func recordShutdownNotice(of replica: ReplicaID, after counter: UInt64, at time: MonotonicTime) {
         guard let position = replicas.position(of: replica), position != 0, isLive(position),
             absences.farewells[replica]?.counter != counter
         else { return }
-        absences.farewells[replica] = Absences.Farewell(counter: counter, time: time)
+        absences.farewells[replica] = AbsentReplicas.ShutdownNotice(counter: counter, time: time)
     }
 
     /// Stops waiting for the replicas that have shut down cleanly and whose changes have all arrived.
     ///
     /// - Returns: their ids, for the durable log.
-    mutating func takeFarewells(at time: MonotonicTime) -> [ReplicaID] {
+    mutating func closeShutDownReplicas(at time: MonotonicTime) -> [ReplicaID] {
         guard !absences.farewells.isEmpty else { return [] }
         var ended: [ReplicaID] = []
         for (name, farewell) in absences.farewells.sorted(by: { $0.key < $1.key }) {
             // Discard the shutdown notice of a replica that has restarted or was given up, because it is already known to have left.
-            guard let position = replicas.position(of: name), isLive(position), isLastName(position),
+            guard let position = replicas.position(of: name), isLive(position), isLatestEpoch(position),
                 seen[position] <= farewell.counter
             else {
                 absences.farewells[name] = nil
@@ -86,19 +88,21 @@ extension ReplicatedStore {
                 seen[position] == farewell.counter
             else { continue }
             absences.farewells[name] = nil
-            close(position)
+            markLeft(position)
             ended.append(name)
         }
         return ended
     }
 
     /// Replays a replica's clean shutdown from the durable log.
-    mutating func recoverEnd(of replica: ReplicaID) {
-        if let position = replicas.position(of: replica), position != 0, isLive(position) { close(position) }
+    mutating func replayShutdown(of replica: ReplicaID) {
+        if let position = replicas.position(of: replica), position != 0, isLive(position) {
+            markLeft(position)
+        }
     }
 
     /// The replicas that have shut down cleanly, with their numbers of changes. Some peers may not know of their shutdown yet.
-    var ended: [(name: ReplicaID, counter: UInt64)] {
+    var shutDownReplicas: [(name: ReplicaID, counter: UInt64)] {
         standings.indices.dropFirst().filter { standings[$0] == .left && mayReturn($0) }
             .map { (name: replicas.names[$0], counter: seen[$0]) }.sorted { $0.name < $1.name }
     }
@@ -114,14 +118,14 @@ extension ReplicatedStore {
     // MARK: Latest epochs of departed replicas
 
     /// Whether no later epoch of the replica is known.
-    private func isLastName(_ index: Int) -> Bool {
+    private func isLatestEpoch(_ index: Int) -> Bool {
         let name = replicas.names[index]
         return !replicas.names.contains { name.isSucceeded(by: $0) }
     }
 
     /// Returns whether the replica has left without being removed permanently, so that it may return in a new epoch.
     func mayReturn(_ index: Int) -> Bool {
-        guard index != 0, isLastName(index), !removed.contains(replicas.names[index].hash) else {
+        guard index != 0, isLatestEpoch(index), !removed.contains(replicas.names[index].hash) else {
             return false
         }
         switch standings[index] {
@@ -133,7 +137,7 @@ extension ReplicatedStore {
     }
 
     /// Whether no other epoch of the replica is known here.
-    func isOnlyName(_ index: Int) -> Bool {
+    func isOnlyKnownEpoch(_ index: Int) -> Bool {
         let hash = replicas.names[index].hash
         return replicas.names.count { $0.hash == hash } == 1
     }

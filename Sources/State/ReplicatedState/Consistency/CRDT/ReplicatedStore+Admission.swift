@@ -27,12 +27,12 @@ extension ReplicatedStore {
             let knows = digest.version.entries.isEmpty || digest.lastSeal >= horizon || isNew
             guard knows else { throw .gone(replica) }
         }
-        try adopt(digest)
+        try registerReplicas(digest)
     }
 
     /// Returns the highest current or later epoch of this replica for which the digest lists changes that are unknown here, or
     /// nil if there is none.
-    func usedEpoch(in digest: GossipMessage.Digest) -> UInt32? {
+    func highestConflictingEpoch(in digest: GossipMessage.Digest) -> UInt32? {
         guard digest.replica.hash != replica.hash else { return nil }
         return digest.version.entries.filter {
             replica.isSucceeded(by: $0.replica) || $0.replica == replica && $0.counter > counter(of: replica)
@@ -45,7 +45,7 @@ extension ReplicatedStore {
     }
 
     /// Registers every replica that a digest lists.
-    private mutating func adopt(_ digest: GossipMessage.Digest) throws(JoinError) {
+    private mutating func registerReplicas(_ digest: GossipMessage.Digest) throws(JoinError) {
         guard intern(digest.replica) != nil else { throw .tooManyReplicas(digest.replica) }
         for entry in digest.version.entries where !isForgotten(entry.replica) {
             // Skip a replica that is unknown here although the change that sealed it was seen, because it has been forgotten.
@@ -71,11 +71,11 @@ extension ReplicatedStore {
             return false
         }
         // Version vectors omit a sealing replica that has been retired, because all live replicas have seen its changes.
-        return standings[by.replica].isRetired || version.covers(replicas.dot(by))
+        return standings[by.replica].isRetired || version.covers(replicas.globalDot(by))
     }
 
     /// Returns whether this store has all of the replica's changes, because the replica was sealed, retired or forgotten.
-    func hasAll(of replica: ReplicaID) -> Bool {
+    func hasAllChanges(of replica: ReplicaID) -> Bool {
         guard let position = replicas.position(of: replica) else { return isForgotten(replica) }
         switch standings[position] {
         case .sealed, .retired: return true
@@ -107,7 +107,7 @@ extension ReplicatedStore {
             let isNew = replicas.position(of: name) == nil
             guard let position = intern(name) else { throw .tooManyReplicas(name) }
             positions.append(position)
-            guard isNew || position != 0 && standings[position].isRecalled else { continue }
+            guard isNew || position != 0 && standings[position].wasForgottenEarlier else { continue }
             // Determine whether this store had seen all of the replica's changes and then forgotten it, rather than never having
             // seen it.
             var wasSeen: Bool = isOld || !isNew
@@ -116,7 +116,7 @@ extension ReplicatedStore {
             switch standing {
             case .retired(let sealTime):
                 time = sealTime
-                wasSeen = wasSeen || !standing.isRecalled && time <= horizon
+                wasSeen = wasSeen || !standing.wasForgottenEarlier && time <= horizon
             case .sealed(let by, let agreed, let sealTime):
                 time = sealTime
                 if hasSeen(Dot(head.replicas[by.replica], by.counter)) {
@@ -144,7 +144,7 @@ extension ReplicatedStore {
         }
         // The sender has seen all changes of the replicas that it has forgotten.
         for (row, index) in positions.enumerated()
-        where head.standings[row].isRecalled && standings[index].isRetired {
+        where head.standings[row].wasForgottenEarlier && standings[index].isRetired {
             theirs[index] = max(theirs[index], seen[index])
         }
         for (index, standing) in standings.enumerated() where !positions.contains(index) || index == 0 {
@@ -157,7 +157,7 @@ extension ReplicatedStore {
                     theirs[index] = seen[index]
                 }
             case .live, .left:
-                // Handle only this replica here; `reviewSeals` decides for the others.
+                // Handle only this replica here; `compareSeals` decides for the others.
                 if index == 0, head.hasForgotten(replica) { theirs[index] = seen[index] }
             case .free: break
             }
@@ -166,7 +166,7 @@ extension ReplicatedStore {
     }
 
     /// Adopts the sender's knowledge of departed replicas and of each replica's causal context. Called after the contents are merged.
-    mutating func takeStandings(_ head: StateImport.Head, _ positions: [Int]) {
+    mutating func adoptReplicaStatuses(_ head: StateImport.Head, _ positions: [Int]) {
         for (index, position) in positions.enumerated() where head.standings[index] != .free && position != 0
         {
             if standings[position].isRetired { continue }
@@ -176,13 +176,13 @@ extension ReplicatedStore {
                 (.sealed(let by, let counter, let time), .left):
                 let by = LocalDot(positions[by.replica], by.counter)
                 standings[position] = .sealed(by: by, at: counter, time: time)
-            case (.left, .live): close(position)
+            case (.left, .live): markLeft(position)
             default: break
             }
         }
         for (index, position) in positions.enumerated() where head.standings[index].hasContext {
             for (other, counter) in head.contexts[index].enumerated()
-            where head.standings[other] != .free && !head.standings[other].isRecalled {
+            where head.standings[other] != .free && !head.standings[other].wasForgottenEarlier {
                 raiseContext(of: position, positions[other], to: counter)
             }
         }
@@ -196,7 +196,7 @@ extension ReplicatedStore {
             if head.hasForgotten(name) { markRetired(index, HybridTime(raw: 0)) }
         }
         for old in head.forgotten { forgotten[old.hash] = max(forgotten[old.hash] ?? 0, old.epoch) }
-        noteSuccessions()
+        markSupersededEpochs()
     }
 }
 

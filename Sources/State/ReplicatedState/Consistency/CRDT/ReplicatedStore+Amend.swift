@@ -6,7 +6,7 @@ extension ReplicatedStore {
     /// Writes the pending amendments (follow-up changes that resolve conflicts).
     ///
     /// - Returns: the mutations for the keyspace, with the delta in `committed`; nil if there is nothing to write.
-    package mutating func amend(at now: Now) -> [Mutation]? {
+    package mutating func writeAmendments(at now: Now) -> [Mutation]? {
         guard !amendments.isEmpty, !isRestoring, mutant != .neverAmends else { return nil }
         let found = amendments
         amendments = [:]
@@ -14,24 +14,26 @@ extension ReplicatedStore {
         var mutations: [Mutation] = []
         for key in found.keys.sorted() {
             // Skip keys that no longer have an entry, or that have expired locally.
-            guard let amendment = found[key], let entry = entries[key], !entry.isHidden else { continue }
-            amend(key, amendment, entry.kind, &draft, &mutations)
+            guard let amendment = found[key], let entry = entries[key], !entry.isExpiredLocally else {
+                continue
+            }
+            writeAmendments(key, amendment, entry.kind, &draft, &mutations)
         }
-        let isAny = finish(draft) != nil
+        let isAny = finishDelta(draft) != nil
         draft.strings.bytes.removeAll(keepingCapacity: draft.strings.bytes.capacity <= 1 << 16)
         room = draft.strings
         return isAny ? mutations : nil
     }
 
-    private mutating func amend(
-        _ key: ByteString, _ amendment: Amendment, _ kind: ContentKind?, _ draft: inout Draft,
+    private mutating func writeAmendments(
+        _ key: ByteString, _ amendment: Amendment, _ kind: ContentKind?, _ draft: inout DeltaDraft,
         _ mutations: inout [Mutation]
     ) {
         if case .returns(let shown, let expiry) = amendment {
             guard expiry == .never || expiry.milliseconds > draft.now.wall.milliseconds else { return }
             // Skip a key that was created again with another type.
             guard kind == nil || kind == shown.first?.contentKind else { return }
-            return bringBack(key, shown, expiry, &draft, &mutations)
+            return restoreContents(key, shown, expiry, &draft, &mutations)
         }
         guard let kind else { return }
         switch amendment {
@@ -47,56 +49,56 @@ extension ReplicatedStore {
         case .outlasts(let old):
             guard kind != old, let contents = entries[key]?.contents else { return }
             var shown: [Mutation] = []
-            contents.show(old, of: key, replicas, &shown)
-            let expiry = contents.shownExpiry(replicas)
+            contents.appendCreationMutations(old, of: key, replicas, &shown)
+            let expiry = contents.visibleExpiry(replicas)
             perform(Operation(key: key, action: .delete(resets(key) { $0.resets($1) })), &draft)
-            bringBack(key, shown, expiry, &draft, &mutations)
+            restoreContents(key, shown, expiry, &draft, &mutations)
         case .lastID(let id):
             guard kind == .stream else { return }
             perform(Operation(key: key, action: .setEntry(EntryID.least.bytes, id)), &draft)
             mutations.append(.setEntry(key, id: EntryID.least.bytes, id))
-        case .moves(let entries): for entry in entries { move(entry, of: key, &draft, &mutations) }
-        case .yields: yield(key, &draft, &mutations)
+        case .moves(let entries): for entry in entries { reassignEntryID(entry, of: key, &draft, &mutations) }
+        case .yields: withdrawReimported(key, &draft, &mutations)
         }
     }
 
     private mutating func setExpiry(
-        of key: ByteString, _ expiry: Expiry, _ draft: inout Draft, _ mutations: inout [Mutation]
+        of key: ByteString, _ expiry: Expiry, _ draft: inout DeltaDraft, _ mutations: inout [Mutation]
     ) {
         perform(Operation(key: key, action: .setExpiry(expiry.time?.milliseconds)), &draft)
         mutations.append(.setExpiry(key, expiry.time))
     }
 
     /// Writes again the parts of the given contents that the key has lost.
-    private mutating func bringBack(
-        _ key: ByteString, _ shown: [Mutation], _ expiry: Expiry, _ draft: inout Draft,
+    private mutating func restoreContents(
+        _ key: ByteString, _ shown: [Mutation], _ expiry: Expiry, _ draft: inout DeltaDraft,
         _ mutations: inout [Mutation]
     ) {
         for mutation in shown {
             if case .insertElements(_, _, let elements) = mutation {
-                for missing in missing(elements, in: key) { commit(missing, &draft) }
-            } else if !isThere(mutation) {
+                for missing in insertionsToRestore(elements, in: key) { commit(missing, &draft) }
+            } else if !hasWrittenValue(mutation) {
                 commit(mutation, &draft)
             }
         }
-        let time = entries[key]?.contents.expiry?.winner(replicas)?.value
+        let time = entries[key]?.contents.expiry?.winningRegister(replicas)?.value
         if time.map({ $0.milliseconds < expiry.milliseconds }) ?? (expiry != .never) {
             perform(Operation(key: key, action: .setExpiry(expiry.time?.milliseconds)), &draft)
         }
-        show(key, &mutations)
+        appendFullContents(key, &mutations)
     }
 
     /// Appends the mutations that replace the keyspace's contents of a key with the store's.
-    private func show(_ key: ByteString, _ mutations: inout [Mutation]) {
+    private func appendFullContents(_ key: ByteString, _ mutations: inout [Mutation]) {
         mutations.append(.delete(key))
         guard let contents = entries[key]?.contents, let kind = contents.kind else { return }
-        contents.show(kind, of: key, replicas, &mutations)
-        let time = contents.shownExpiry(replicas)
+        contents.appendCreationMutations(kind, of: key, replicas, &mutations)
+        let time = contents.visibleExpiry(replicas)
         if time != .never { mutations.append(.setExpiry(key, time.time)) }
     }
 
     /// Returns whether the mutation's target currently has any written value. The remainder of a sum of increments doesn't count.
-    private func isThere(_ mutation: Mutation) -> Bool {
+    private func hasWrittenValue(_ mutation: Mutation) -> Bool {
         func isSet<Value>(_ cell: Cell<Value>?) -> Bool { !(cell?.parts.registers.isEmpty ?? true) }
         guard let key = mutation.key, let contents = entries[key]?.contents else { return false }
         return switch mutation {
@@ -110,8 +112,8 @@ extension ReplicatedStore {
     }
 
     /// Returns the insertions that restore the elements that a list lacks, between those that it still has.
-    private func missing(_ elements: [ByteString], in key: ByteString) -> [Mutation] {
-        let left = entries[key]?.contents.list.shown(replicas) ?? []
+    private func insertionsToRestore(_ elements: [ByteString], in key: ByteString) -> [Mutation] {
+        let left = entries[key]?.contents.list.visibleValues(replicas) ?? []
         var insertions: [Mutation] = []
         var index = 0
         var next = 0
@@ -134,12 +136,12 @@ extension ReplicatedStore {
     }
 
     /// Moves a stream entry whose id collides with a remote entry's to the next free id. The remote entry keeps its id.
-    private mutating func move(
-        _ entry: (id: ByteString, value: ByteString), of key: ByteString, _ draft: inout Draft,
+    private mutating func reassignEntryID(
+        _ entry: (id: ByteString, value: ByteString), of key: ByteString, _ draft: inout DeltaDraft,
         _ mutations: inout [Mutation]
     ) {
         guard let contents = entries[key]?.contents, contents.kind == .stream,
-            let shown = contents.entries[entry.id]?.shown(replicas),
+            let shown = contents.entries[entry.id]?.visibleValue(replicas),
             var id = EntryID(entry.id)?.next
         else { return }
         while contents.entries[id.bytes] != nil {
@@ -152,25 +154,28 @@ extension ReplicatedStore {
     }
 
     /// Withdraws reimported values that would otherwise be added on top of other replicas' values.
-    private mutating func yield(_ key: ByteString, _ draft: inout Draft, _ mutations: inout [Mutation]) {
-        for mutation in withoutReimported(key) { commit(mutation, &draft) }
-        show(key, &mutations)
+    private mutating func withdrawReimported(
+        _ key: ByteString, _ draft: inout DeltaDraft, _ mutations: inout [Mutation]
+    ) {
+        for mutation in mutationsDroppingReimported(key) { commit(mutation, &draft) }
+        appendFullContents(key, &mutations)
     }
 
-    private func withoutReimported(_ key: ByteString) -> [Mutation] {
+    private func mutationsDroppingReimported(_ key: ByteString) -> [Mutation] {
         guard let contents = entries[key]?.contents else { return [] }
         var others: [Mutation] = []
-        if let value = contents.string?.withoutReimported(replicas)?.shown(replicas) {
+        if let value = contents.string?.withoutReimported(replicas)?.visibleValue(replicas) {
             others.append(.setString(key, value))
         }
         for field in contents.hash.names {
-            guard let value = contents.hash[field]?.withoutReimported(replicas)?.shown(replicas) else {
+            guard let value = contents.hash[field]?.withoutReimported(replicas)?.visibleValue(replicas) else {
                 continue
             }
             others.append(.setField(key, field: field, value))
         }
         for member in contents.scores.names {
-            guard let score = contents.scores[member]?.withoutReimported(replicas)?.shown(replicas) else {
+            guard let score = contents.scores[member]?.withoutReimported(replicas)?.visibleValue(replicas)
+            else {
                 continue
             }
             others.append(.setScore(key, member: member, score))
@@ -178,7 +183,9 @@ extension ReplicatedStore {
         let elements = contents.list.elements
         for index in elements.indices.reversed() {
             let isReimported =
-                elements[index].cell.winner(replicas).map { $0.time.isReimported && isOwn($0.dot) } ?? false
+                elements[index].cell.winningRegister(replicas).map {
+                    $0.time.isReimported && isLocalChange($0.dot)
+                } ?? false
             if isReimported { others.append(.removeElements(key, index: index, count: 1)) }
         }
         return others

@@ -11,9 +11,9 @@ extension ReplicatedStore {
         seen[0] += UInt64(draft.stringCount)
         for mutation in mutations {
             commit(mutation, &draft)
-            if !corrections.isEmpty { renewCorrections(after: mutation) }
+            if !corrections.isEmpty { updateCorrections(after: mutation) }
         }
-        let isAny = finish(draft) != nil
+        let isAny = finishDelta(draft) != nil
         draft.strings.bytes.removeAll(keepingCapacity: draft.strings.bytes.capacity <= 1 << 16)
         room = draft.strings
         return isAny
@@ -31,7 +31,7 @@ extension ReplicatedStore {
         }
         var start = 0
         while start < mutations.count || open != nil {
-            let end = start + mutations[start...].countForDelta
+            let end = start + mutations[start...].countFittingOneDelta
             if commit(mutations[start..<end], at: now) { keep(committed) }
             start = end
         }
@@ -41,7 +41,7 @@ extension ReplicatedStore {
     /// cache. They count as unseen until that commit.
     ///
     /// - Parameter positions: guesses at the first keys' indices. Each correct guess saves a lookup.
-    mutating func absorb(
+    mutating func stagePlainStrings(
         _ mutations: inout [Mutation], likelyAt positions: ContiguousArray<Int> = [], at now: Now
     ) {
         guard case .setString? = mutations.first, corrections.isEmpty else { return }
@@ -69,16 +69,16 @@ extension ReplicatedStore {
         }
     }
 
-    mutating func newDraft(at now: Now) -> Draft {
+    mutating func newDraft(at now: Now) -> DeltaDraft {
         // No other draft may be open, because two changes would then get the same dot (id).
         precondition(open == nil, "what was absorbed is committed before anything else is drafted")
-        var draft = Draft(from: seen[0] + 1, time: clock.tick(now.wall), now: now)
+        var draft = DeltaDraft(from: seen[0] + 1, time: clock.tick(now.wall), now: now)
         swap(&draft.strings, &room)
         return draft
     }
 
     /// Updates or drops the pending keyspace corrections for a value that has changed again.
-    private mutating func renewCorrections(after mutation: Mutation) {
+    private mutating func updateCorrections(after mutation: Mutation) {
         corrections = corrections.compactMap { correction in
             guard let key = correction.key, mutation.key == nil || mutation.key == key else {
                 return correction
@@ -86,10 +86,10 @@ extension ReplicatedStore {
             let contents = entries[key]?.contents
             return switch correction {
             case .setField(_, let field, _):
-                contents?.hash[field]?.shown(replicas).map { .setField(key, field: field, $0) }
+                contents?.hash[field]?.visibleValue(replicas).map { .setField(key, field: field, $0) }
             case .setScore(_, let member, _):
-                contents?.scores[member]?.shown(replicas).map { .setScore(key, member: member, $0) }
-            default: contents?.string?.shown(replicas).map { .setString(key, $0) }
+                contents?.scores[member]?.visibleValue(replicas).map { .setScore(key, member: member, $0) }
+            default: contents?.string?.visibleValue(replicas).map { .setString(key, $0) }
             }
         }
     }
@@ -100,40 +100,40 @@ extension ReplicatedStore {
         var draft = newDraft(at: now)
         while let first = hidden.first, first.due <= now.wall {
             hidden.removeFirst()
-            guard isHidden(first.key) else { continue }
+            guard isExpiredLocally(first.key) else { continue }
             perform(Operation(key: first.key, action: .expire(resets(first.key) { $0.resets($1) })), &draft)
         }
-        return finish(draft)
+        return finishDelta(draft)
     }
 
     /// Writes this replica's first change, if it has none yet. A replica that has never written is in no log, so replicas that
     /// have only heard of it couldn't wait for it.
-    package mutating func begin(at now: Now) -> Delta? {
+    package mutating func writeFirstChange(at now: Now) -> Delta? {
         guard seen[0] == 0 else { return nil }
-        return announce(at: now)
+        return writeNoOp(at: now)
     }
 
     /// Writes a no-op change, which announces this replica to the others.
-    mutating func announce(at now: Now) -> Delta? {
+    mutating func writeNoOp(at now: Now) -> Delta? {
         var draft = newDraft(at: now)
         perform(Operation(key: ByteString([]), action: .begin), &draft)
-        return finish(draft)
+        return finishDelta(draft)
     }
 
     /// Writes a seal operation for each dot, which declares it the last change of its replica.
     mutating func commit(seals: [Dot], at now: Now) -> Delta? {
         var draft = newDraft(at: now)
         for dot in seals { perform(Operation(key: ByteString([]), action: .seal(dot)), &draft) }
-        return finish(draft)
+        return finishDelta(draft)
     }
 
     /// Encodes the draft as a delta into `committed`, and appends it to the log. Returns the delta without the pre-encoded
     /// `strings`, or nil if the draft is empty.
-    mutating func finish(_ draft: Draft) -> Delta? {
+    mutating func finishDelta(_ draft: DeltaDraft) -> Delta? {
         let count = draft.stringCount + draft.operations.count
         guard count > 0 else { return nil }
         if birth.raw == 0 { birth = draft.time }
-        let dependencies = takeUpdates()
+        let dependencies = takeNewDependencies()
         let delta = Delta(
             origin: replica, from: draft.from, time: draft.time, dependencies: dependencies,
             operations: draft.operations, namesOthers: draft.namesOthers
@@ -146,7 +146,7 @@ extension ReplicatedStore {
         return delta
     }
 
-    struct Draft {
+    struct DeltaDraft {
         let from: UInt64
         let time: HybridTime
         let now: Now
@@ -168,29 +168,29 @@ extension ReplicatedStore {
         }
     }
 
-    private mutating func takeUpdates() -> VersionVector {
+    private mutating func takeNewDependencies() -> VersionVector {
         var dependencies = VersionVector()
         for position in advancedReplicas { dependencies[replicas.names[position]] = seen[position] }
         advancedReplicas.removeAll(keepingCapacity: true)
         return dependencies
     }
 
-    mutating func commit(_ mutation: Mutation, _ draft: inout Draft) {
+    mutating func commit(_ mutation: Mutation, _ draft: inout DeltaDraft) {
         switch mutation {
         case .setString(let key, let value): commitString(key, value, isWhole: true, &draft)
         case .editString(let key, let value): commitString(key, value, isWhole: false, &draft)
         case .deleteAll:
-            var resets: [Reset] = []
+            var resets: [ObservedSum] = []
             for entry in entries.entries where !entry.value.isPlain {
                 resets += entry.value.contents.resets(replicas)
             }
             perform(Operation(key: ByteString([]), action: .deleteAll(resets.sortedByStart)), &draft)
         case .delete(let key):
-            guard entries[key] != nil, !isHidden(key) else { return }
+            guard entries[key] != nil, !isExpiredLocally(key) else { return }
             perform(Operation(key: key, action: .delete(resets(key) { $0.resets($1) })), &draft)
         case .expire(let key): commitExpiry(of: key, &draft)
         case .setExpiry(let key, let time):
-            guard prepare(key, &draft) == false else { return }
+            guard prepareKeyForWrite(key, &draft) == false else { return }
             if time == nil, entries[key]?.contents.expiry == nil { return }
             perform(Operation(key: key, action: .setExpiry(time?.milliseconds)), &draft)
         case .addToString, .setField, .addToField, .addMember, .setScore, .addToScore, .setEntry:
@@ -205,8 +205,8 @@ extension ReplicatedStore {
     /// Prepares a key for a write, by deleting it first if it has expired locally.
     ///
     /// - Returns: whether the key is new to the keyspace.
-    private mutating func prepare(_ key: ByteString, _ draft: inout Draft) -> Bool {
-        if isHidden(key) {
+    private mutating func prepareKeyForWrite(_ key: ByteString, _ draft: inout DeltaDraft) -> Bool {
+        if isExpiredLocally(key) {
             // Write an `expire` operation, from which a replica that gave the key another expiry learns that this wasn't a DEL.
             perform(Operation(key: key, action: .expire(resets(key) { $0.resets($1) })), &draft)
             return true
@@ -215,7 +215,7 @@ extension ReplicatedStore {
     }
 
     /// Applies the operation locally, and appends it to the draft.
-    mutating func perform(_ operation: Operation, _ draft: inout Draft) {
+    mutating func perform(_ operation: Operation, _ draft: inout DeltaDraft) {
         let counter = seen[0] + 1
         var none: [Mutation] = []
         let change = Change(
@@ -227,13 +227,13 @@ extension ReplicatedStore {
         draft.namesOthers = true
     }
 
-    func isHidden(_ key: ByteString) -> Bool { entries[key]?.isHidden ?? false }
+    func isExpiredLocally(_ key: ByteString) -> Bool { entries[key]?.isExpiredLocally ?? false }
 
-    private var localContext: Context { Context(counters: seen, actor: 0, own: 0, isLocal: true) }
+    private var localContext: CausalContext { CausalContext(counters: seen, actor: 0, own: 0, isLocal: true) }
 
     func resets(
-        _ key: ByteString, _ of: (Entry.Contents, ReplicaTable) -> [Reset]
-    ) -> [Reset] {
+        _ key: ByteString, _ of: (Entry.Contents, ReplicaTable) -> [ObservedSum]
+    ) -> [ObservedSum] {
         guard let entry = entries[key], !entry.isPlain else { return [] }
         return of(entry.contents, replicas).sortedByStart
     }
@@ -244,9 +244,9 @@ extension ReplicatedStore {
 extension ReplicatedStore {
     /// Commits a string value. This is the most common change, so it has a fast path.
     ///
-    /// - Parameter isWhole: true for SET, after which a key without a time to live is permanent; see `wasWhole`.
+    /// - Parameter isWhole: true for SET, after which a key without a time to live is permanent; see `wasWrittenBySet`.
     private mutating func commitString(
-        _ key: ByteString, _ value: ByteString, isWhole: Bool, _ draft: inout Draft
+        _ key: ByteString, _ value: ByteString, isWhole: Bool, _ draft: inout DeltaDraft
     ) {
         let index = entries.index(of: key)
         if isPlain(index) {
@@ -255,7 +255,7 @@ extension ReplicatedStore {
                 key, value, at: index, isFresh: isWhole || index == nil, LocalDot(0, seen[0]), &entries,
                 &draft)
         }
-        let isNew = prepare(key, &draft)
+        let isNew = prepareKeyForWrite(key, &draft)
         let isFresh = isNew || isWhole && entries[key]?.contents.expiry == nil
         let resets = resets(key) { $0.string?.resets($1) ?? [] }
         perform(Operation(key: key, isFresh: isFresh, action: .setString(value, resets)), &draft)
@@ -273,19 +273,22 @@ extension ReplicatedStore {
     /// - Parameter index: the index of the key's entry, which must hold only a plain string; nil if the key is new.
     private static func put(
         _ key: ByteString, _ value: consuming ByteString, at index: Int?, isFresh: Bool, _ dot: LocalDot,
-        _ entries: inout HashTable<Entry>, _ draft: inout Draft
+        _ entries: inout HashTable<Entry>, _ draft: inout DeltaDraft
     ) {
         draft.append(key, isFresh: isFresh, value)
         let register = Register(dot: dot, time: draft.time, value: value)
         if let index { entries[index].value = Entry(register) } else { entries.insert(key, Entry(register)) }
     }
 
-    private mutating func commitExpiry(of key: ByteString, _ draft: inout Draft) {
-        guard let index = entries.index(of: key), entries[index].value.kind != nil, !isHidden(key) else {
+    private mutating func commitExpiry(of key: ByteString, _ draft: inout DeltaDraft) {
+        guard let index = entries.index(of: key), entries[index].value.kind != nil, !isExpiredLocally(key)
+        else {
             return
         }
-        if let winner = entries[index].value.contents.expiry?.winner(replicas), isOthers(winner.dot.replica) {
-            entries[index].value.change { $0.hiddenAt = winner.value }
+        if let winner = entries[index].value.contents.expiry?.winningRegister(replicas),
+            isOtherLiveReplica(winner.dot.replica)
+        {
+            entries[index].value.modifyContents { $0.hiddenAt = winner.value }
             hidden.append((draft.now.wall + Limits.expiryGrace, key))
             return
         }
@@ -293,30 +296,30 @@ extension ReplicatedStore {
     }
 
     /// Returns whether the replica that set an expiry is another live replica, which is then responsible for the deletion.
-    private func isOthers(_ index: Int) -> Bool {
+    private func isOtherLiveReplica(_ index: Int) -> Bool {
         let owner = replicas.names[index]
         return owner != replica && !owner.isSucceeded(by: replica) && isLive(index)
     }
 
-    private mutating func commitAddition(_ mutation: Mutation, _ draft: inout Draft) {
+    private mutating func commitAddition(_ mutation: Mutation, _ draft: inout DeltaDraft) {
         guard let key = mutation.key else { return }
-        let isFresh = prepare(key, &draft)
-        guard let (action, expected) = addition(mutation, key) else { return }
+        let isFresh = prepareKeyForWrite(key, &draft)
+        guard let (action, expected) = writeOperation(mutation, key) else { return }
         perform(Operation(key: key, isFresh: isFresh, action: action), &draft)
-        if let expected { correct(expected) }
+        if let expected { recordCorrection(expected) }
     }
 
     // Contents are read in separate functions, because holding them during a change would copy them.
 
     /// Returns the operation for a mutation, and for an increment also the value that the keyspace now has.
-    private func addition(
+    private func writeOperation(
         _ mutation: Mutation, _ key: ByteString
     ) -> (Operation.Action, expected: Mutation?)? {
         let contents = entries[key]?.contents
         switch mutation {
         case .addToString(_, let amount):
             let cell = contents?.string
-            let sum = (cell?.shown(replicas)?.integer ?? 0) &+ amount
+            let sum = (cell?.visibleValue(replicas)?.integer ?? 0) &+ amount
             return (
                 .addToString(increment(cell, UInt64(bitPattern: amount))),
                 .setString(key, ByteString(decimal: sum))
@@ -326,7 +329,7 @@ extension ReplicatedStore {
             return (.setField(field, value, resets), nil)
         case .addToField(_, let field, let amount):
             let cell = contents?.hash[field]
-            let sum = (cell?.shown(replicas)?.integer ?? 0) &+ amount
+            let sum = (cell?.visibleValue(replicas)?.integer ?? 0) &+ amount
             return (
                 .addToField(field, increment(cell, UInt64(bitPattern: amount))),
                 .setField(key, field: field, ByteString(decimal: sum))
@@ -340,7 +343,7 @@ extension ReplicatedStore {
             let cell = contents?.scores[member]
             return (
                 .addToScore(member, increment(cell, amount.bitPattern)),
-                .setScore(key, member: member, (cell?.shown(replicas) ?? 0) + amount)
+                .setScore(key, member: member, (cell?.visibleValue(replicas) ?? 0) + amount)
             )
         default: return nil
         }
@@ -348,8 +351,8 @@ extension ReplicatedStore {
 
     /// Returns an increment that continues this replica's sum on the visible value, or begins a new sum.
     private func increment<Value>(_ cell: Cell<Value>?, _ amount: UInt64) -> Increment {
-        let shown = cell?.winner(replicas)?.dot ?? .none
-        let base = shown == .none ? nil : replicas.dot(shown)
+        let shown = cell?.winningRegister(replicas)?.dot ?? .none
+        let base = shown == .none ? nil : replicas.globalDot(shown)
         if case .many(let parts)? = cell,
             let sum = parts.sums.first(where: { $0.start.replica == 0 && $0.base == shown })
         {
@@ -359,30 +362,31 @@ extension ReplicatedStore {
     }
 
     /// Records a correction for the keyspace if the store's visible value differs from the keyspace's.
-    private mutating func correct(_ expected: Mutation) {
+    private mutating func recordCorrection(_ expected: Mutation) {
         guard let key = expected.key, let contents = entries[key]?.contents else { return }
         switch expected {
         case .setString(_, let value):
-            guard let shown = contents.string?.shown(replicas), shown != value else { return }
+            guard let shown = contents.string?.visibleValue(replicas), shown != value else { return }
             corrections.append(.setString(key, shown))
         case .setField(_, let field, let value):
-            guard let shown = contents.hash[field]?.shown(replicas), shown != value else { return }
+            guard let shown = contents.hash[field]?.visibleValue(replicas), shown != value else { return }
             corrections.append(.setField(key, field: field, shown))
         case .setScore(_, let member, let score):
-            guard let shown = contents.scores[member]?.shown(replicas), shown != score else { return }
+            guard let shown = contents.scores[member]?.visibleValue(replicas), shown != score else { return }
             corrections.append(.setScore(key, member: member, shown))
         default: return
         }
     }
 
-    private mutating func commitRemoval(_ mutation: Mutation, _ draft: inout Draft) {
-        guard let key = mutation.key, !isHidden(key), let action = removal(mutation, key) else { return }
+    private mutating func commitRemoval(_ mutation: Mutation, _ draft: inout DeltaDraft) {
+        guard let key = mutation.key, !isExpiredLocally(key), let action = removalOperation(mutation, key)
+        else { return }
         let before = entries[key]?.kind
         perform(Operation(key: key, action: action), &draft)
         finishRemoval(key, before, &draft)
     }
 
-    private func removal(_ mutation: Mutation, _ key: ByteString) -> Operation.Action? {
+    private func removalOperation(_ mutation: Mutation, _ key: ByteString) -> Operation.Action? {
         guard let contents = entries[key]?.contents else { return nil }
         switch mutation {
         case .removeField(_, let field):
@@ -402,26 +406,27 @@ extension ReplicatedStore {
     }
 
     /// Deletes a key whose last visible element was removed, so that hidden contents of another type don't appear.
-    private mutating func finishRemoval(_ key: ByteString, _ before: ContentKind?, _ draft: inout Draft) {
+    private mutating func finishRemoval(_ key: ByteString, _ before: ContentKind?, _ draft: inout DeltaDraft)
+    {
         guard let kind = entries[key]?.kind, kind != before else { return }
         perform(Operation(key: key, action: .delete(resets(key) { $0.resets($1) })), &draft)
     }
 
-    private mutating func commitList(_ mutation: Mutation, _ draft: inout Draft) {
+    private mutating func commitList(_ mutation: Mutation, _ draft: inout DeltaDraft) {
         guard let key = mutation.key else { return }
-        let isFresh = prepare(key, &draft)
-        guard let action = listChange(mutation, key, draft.time) else { return }
+        let isFresh = prepareKeyForWrite(key, &draft)
+        guard let action = listOperation(mutation, key, draft.time) else { return }
         perform(Operation(key: key, isFresh: isFresh, action: action), &draft)
     }
 
-    private func listChange(
+    private func listOperation(
         _ mutation: Mutation, _ key: ByteString, _ time: HybridTime
     ) -> Operation.Action? {
         let list = entries[key]?.contents.list ?? ListContent()
         switch mutation {
         case .insertElements(_, let index, let elements):
             guard index >= 0, index <= list.count, !elements.isEmpty else { return nil }
-            let position = ListOrder(replicas: replicas).between(
+            let position = ListOrder(replicas: replicas).positionBetween(
                 index > 0 ? list[index - 1].position : nil, index < list.count ? list[index].position : nil,
                 LocalDot(0, seen[0] + 1), time)
             return .insert(position.path(replicas), elements)
@@ -433,7 +438,7 @@ extension ReplicatedStore {
     }
 }
 
-extension [Reset] {
+extension [ObservedSum] {
     /// The resets sorted by each sum's first change, because dictionaries have no stable order.
-    var sortedByStart: [Reset] { count < 2 ? self : sorted { $0.start < $1.start } }
+    var sortedByStart: [ObservedSum] { count < 2 ? self : sorted { $0.start < $1.start } }
 }

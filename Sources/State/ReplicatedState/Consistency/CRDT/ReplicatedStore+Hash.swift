@@ -13,7 +13,7 @@ extension ReplicatedStore {
     func hash(of entry: Entry, _ key: ByteString, withHollow: Bool = false) -> UInt64 {
         var base = StableHash()
         base.combine(key)
-        if let register = entry.plain {
+        if let register = entry.plainRegister {
             base.combine(0)
             return hash(.one(register), base)
         }
@@ -21,7 +21,7 @@ extension ReplicatedStore {
         guard contents.kind != nil || withHollow else { return 0 }
         var sum: UInt64 = 0
         func add<Value>(_ kind: UInt64, _ name: ByteString?, _ cell: Cell<Value>) {
-            guard cell.isLive || withHollow else { return }
+            guard cell.isVisible || withHollow else { return }
             var seed = base
             seed.combine(kind)
             if let name { seed.combine(name) }
@@ -53,13 +53,13 @@ extension ReplicatedStore {
         if case .one(let register) = cell { return hash(register, seed) }
         let parts = cell.parts
         for register in parts.registers { sum &+= hash(register, seed) }
-        for total in parts.sums where !total.isHollow || withHollow {
+        for total in parts.sums where !total.isFullyRemoved || withHollow {
             var hash = seed
             combine(total.start, &hash)
             hash.combine(total.last)
             hash.combine(Value.subtract(total.total, total.floorTotal))
             // Distinguish a fully removed sum from a sum of zero, because they show different values.
-            if total.isHollow { hash.combine(1) }
+            if total.isFullyRemoved { hash.combine(1) }
             sum &+= hash.value
         }
         return sum

@@ -38,7 +38,7 @@ extension ReplicatedStore {
     private mutating func join(
         _ delta: Delta, _ bytes: [UInt8], at now: Now
     ) throws(JoinError) -> [Mutation] {
-        guard let origin = try place(of: delta) else {
+        guard let origin = try originIndex(of: delta) else {
             statistics.duplicates += 1
             return []
         }
@@ -47,13 +47,15 @@ extension ReplicatedStore {
             return []
         }
         guard origin != 0 || isRestoring else { throw .impostor(delta.origin) }
-        guard isOpen(origin) else { throw .sealed(delta.origin) }
+        guard mayHaveMoreChanges(origin) else { throw .sealed(delta.origin) }
         do { try clock.observe(delta.time, now.wall) } catch {
             statistics.refused += 1
             throw .clock(error, origin: delta.origin)
         }
-        let isDue: Bool = isReady(delta, origin)
-        if isDue || !isRestoring, let departed = disputedEnd(in: delta) { throw .disputedEnd(departed) }
+        let isDue: Bool = areDependenciesMet(delta, origin)
+        if isDue || !isRestoring, let departed = replicaWithDisputedEnd(in: delta) {
+            throw .disputedEnd(departed)
+        }
         guard isDue else {
             guard early.insert(delta, bytes) else { throw .early(origin: delta.origin, from: delta.from) }
             statistics.waited += 1
@@ -61,13 +63,13 @@ extension ReplicatedStore {
         }
         var mutations: [Mutation] = []
         apply(delta, bytes, origin, &mutations)
-        joinEarly(&mutations)
+        joinBufferedDeltas(&mutations)
         return mutations
     }
 
     /// Returns the index of the delta's origin, registering it if needed. Returns nil if the origin was forgotten, which means
     /// that all its changes have been seen.
-    private mutating func place(of delta: Delta) throws(JoinError) -> Int? {
+    private mutating func originIndex(of delta: Delta) throws(JoinError) -> Int? {
         if isForgotten(delta.origin) { return nil }
         if let position = replicas.position(of: delta.origin) { return position }
         // Once any replica has been forgotten, a new one must be known from a digest before its deltas are accepted.
@@ -80,7 +82,7 @@ extension ReplicatedStore {
     }
 
     /// Whether more changes of this replica may still arrive.
-    private func isOpen(_ index: Int) -> Bool {
+    private func mayHaveMoreChanges(_ index: Int) -> Bool {
         switch standings[index] {
         case .live, .left: true
         case .sealed, .retired, .free: false
@@ -88,7 +90,7 @@ extension ReplicatedStore {
     }
 
     /// Returns whether all of the delta's dependencies have been applied.
-    private func isReady(_ delta: Delta, _ origin: Int) -> Bool {
+    private func areDependenciesMet(_ delta: Delta, _ origin: Int) -> Bool {
         guard delta.from <= seen[origin] + 1 || mutant == .ignoresDependencies else { return false }
         if mutant == .ignoresDependencies { return true }
         return delta.dependencies.entries.allSatisfy { entry in
@@ -102,14 +104,15 @@ extension ReplicatedStore {
         }
     }
 
-    mutating func joinEarly(_ mutations: inout [Mutation]) {
+    mutating func joinBufferedDeltas(_ mutations: inout [Mutation]) {
         while let index = early.firstIndex(where: { delta in
-            replicas.position(of: delta.origin).map { isReady(delta, $0) } ?? false
+            replicas.position(of: delta.origin).map { areDependenciesMet(delta, $0) } ?? false
         }) {
-            let (delta, bytes) = early.take(index)
+            let (delta, bytes) = early.remove(index)
             // Check the delta again, because its origin may have been sealed while it waited for changes that no replica has any more.
-            guard let origin = replicas.position(of: delta.origin), isOpen(origin), delta.to > seen[origin],
-                disputedEnd(in: delta) == nil
+            guard let origin = replicas.position(of: delta.origin), mayHaveMoreChanges(origin),
+                delta.to > seen[origin],
+                replicaWithDisputedEnd(in: delta) == nil
             else { continue }
             apply(delta, bytes, origin, &mutations)
         }
@@ -128,13 +131,13 @@ extension ReplicatedStore {
             guard let position = replicas.position(of: entry.replica) else { continue }
             raiseContext(of: origin, position, to: entry.counter)
         }
-        followSeals(origin)
+        extendContextBySeals(origin)
         for (index, operation) in delta.operations.enumerated() {
             let counter = delta.from + UInt64(index)
             // Skip operations that were already applied, which happens if the origin was restored to a point inside this delta.
             guard counter > seen[origin] || mutant == .joinsTwice else { continue }
             raiseContext(of: origin, origin, to: counter - 1)
-            var context = Context(counters: contexts[origin], actor: origin, own: 0)
+            var context = CausalContext(counters: contexts[origin], actor: origin, own: 0)
             if mutant == .removesUnseen { context.counters = seen.map { _ in .max } }
             context.resets = operation.resetsByStart(replicas)
             let change = Change(
@@ -162,7 +165,7 @@ extension ReplicatedStore {
 
 extension Operation {
     fileprivate func resetsByStart(_ replicas: ReplicaTable) -> [LocalDot: (last: UInt64, total: UInt64)] {
-        let resets: [Reset]
+        let resets: [ObservedSum]
         switch action {
         case .deleteAll(let some), .delete(let some), .expire(let some), .setString(_, let some),
             .setField(_, _, let some), .removeField(_, let some), .setScore(_, _, let some),
@@ -175,7 +178,7 @@ extension Operation {
         }
         var byStart: [LocalDot: (last: UInt64, total: UInt64)] = [:]
         for reset in resets {
-            let start = replicas.local(reset.start)
+            let start = replicas.localDot(reset.start)
             if start != .none { byStart[start] = (reset.last, reset.total) }
         }
         return byStart
@@ -183,7 +186,7 @@ extension Operation {
 }
 
 /// A buffer, bounded in bytes, for deltas that arrived before their dependencies.
-struct EarlyDeltas: Sendable {
+struct PendingDeltaBuffer: Sendable {
     private var deltas: [(delta: Delta, bytes: [UInt8])] = []
     private(set) var byteCount = 0
     var bytesMaximum = Limits.earlyDeltaBytesMaximum
@@ -212,7 +215,7 @@ struct EarlyDeltas: Sendable {
         deltas.firstIndex { isReady($0.delta) }
     }
 
-    mutating func take(_ index: Int) -> (Delta, [UInt8]) {
+    mutating func remove(_ index: Int) -> (Delta, [UInt8]) {
         let taken = deltas.remove(at: index)
         byteCount -= taken.bytes.count
         return (taken.delta, taken.bytes)

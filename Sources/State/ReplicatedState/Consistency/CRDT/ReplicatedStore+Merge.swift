@@ -14,25 +14,25 @@ extension ReplicatedStore {
     ///
     /// - Parameter held: the part of the peer's state that isn't in the import, because this store already had it.
     mutating func merge(
-        _ state: StateImport, _ held: HeldState?, at now: Now
-    ) throws(JoinError) -> (mutations: [Mutation], doubtful: [DoubtfulValues]) {
+        _ state: StateImport, _ held: UnchangedPeerState?, at now: Now
+    ) throws(JoinError) -> (mutations: [Mutation], doubtful: [PossiblyDeletedValues]) {
         guard let head = state.head, state.isComplete else { throw .malformed(.truncated(at: 0)) }
         do { try clock.observe(head.time, now.wall) } catch {
             throw .clock(error, origin: head.replicas[0])
         }
         let positions: [Int] = try intern(head)
         var theirs: [UInt64] = counters(of: head, positions)
-        let review: SealReview = reviewSeals(of: head, positions, &theirs)
-        var mutations: [Mutation] = try take(state, head, held, positions, theirs, review)
-        finishReview(review, at: now)
-        let doubtful: [DoubtfulValues] = doubtfulValues(of: review.doubtful)
-        joinEarly(&mutations)
+        let review: SealComparison = compareSeals(of: head, positions, &theirs)
+        var mutations: [Mutation] = try mergeState(state, head, held, positions, theirs, review)
+        applyReopenedSeals(review, at: now)
+        let doubtful: [PossiblyDeletedValues] = possiblyDeletedValues(of: review.doubtful)
+        joinBufferedDeltas(&mutations)
         return (mutations, doubtful)
     }
 
     /// Restores a store from its own snapshot, or from that of an earlier epoch.
     ///
-    /// The caller then joins the durable log's deltas after the snapshot, including this replica's own, and finally calls `restored`.
+    /// The caller then joins the durable log's deltas after the snapshot, including this replica's own, and finally calls `finishRestoring`.
     ///
     /// - Parameter replica: the replica's id, with a new epoch unless it is certain that no change was lost.
     init(replica: ReplicaID, hash: SeededHash, restoring state: StateImport) throws(JoinError) {
@@ -41,13 +41,13 @@ extension ReplicatedStore {
         clock.restore(head.time)
         isRestoring = true
         let positions: [Int] = try intern(head)
-        _ = try take(state, head, nil, positions, counters(of: head, positions), SealReview())
+        _ = try mergeState(state, head, nil, positions, counters(of: head, positions), SealComparison())
         contexts[0] = seen
         birth = head.birth
     }
 
     /// Finishes restoring, after the durable log has been replayed to its end.
-    package mutating func restored() {
+    package mutating func finishRestoring() {
         isRestoring = false
         joined = []
         // Make the next delta state the counters of all replicas, including retired ones, because peers can't know whether this
@@ -56,21 +56,21 @@ extension ReplicatedStore {
     }
 
     /// Returns the mutations that fill an empty keyspace with all visible data, in key order.
-    package func shown() -> [Mutation] {
+    package func visibleContents() -> [Mutation] {
         var mutations: [Mutation] = []
         for key in entries.keys.sorted() {
-            guard let entry = entries[key], !entry.isHidden, let kind = entry.kind else { continue }
+            guard let entry = entries[key], !entry.isExpiredLocally, let kind = entry.kind else { continue }
             let contents = entry.contents
-            contents.show(kind, of: key, replicas, &mutations)
-            let expiry = contents.shownExpiry(replicas)
+            contents.appendCreationMutations(kind, of: key, replicas, &mutations)
+            let expiry = contents.visibleExpiry(replicas)
             if expiry != .never { mutations.append(.setExpiry(key, expiry.time)) }
         }
         return mutations
     }
 
-    private mutating func take(
-        _ state: StateImport, _ head: StateImport.Head, _ held: HeldState?, _ positions: [Int],
-        _ theirs: [UInt64], _ review: SealReview
+    private mutating func mergeState(
+        _ state: StateImport, _ head: StateImport.Head, _ held: UnchangedPeerState?, _ positions: [Int],
+        _ theirs: [UInt64], _ review: SealComparison
     ) throws(JoinError) -> [Mutation] {
         guard theirs[0] <= seen[0] || entries.isEmpty && seen[0] == 0 && isRestoring else {
             throw .impostor(replica)
@@ -79,19 +79,21 @@ extension ReplicatedStore {
         let merge = StateMerge(mine: seen, theirs: theirs, replicas: replicas)
         var mutations: [Mutation] = []
         for (key, contents) in state.records {
-            mergeKey(key, contents.renamed { LocalDot(positions[$0.replica], $0.counter) }, merge, &mutations)
+            mergeKey(
+                key, contents.mappingDots { LocalDot(positions[$0.replica], $0.counter) }, merge, &mutations)
         }
-        mergeOthers(Set(state.records.map(\.key)), held, merge, &mutations)
+        mergeKeysNotImported(Set(state.records.map(\.key)), held, merge, &mutations)
         limitContexts(review)
-        advance(to: theirs)
-        takeStandings(head, positions)
+        advanceCounters(to: theirs)
+        adoptReplicaStatuses(head, positions)
         statistics.reconciliations += 1
         return mutations
     }
 
     /// Merges the keys that aren't in the import: those that both sides already had (`held`), and those that the peer lacks.
-    private mutating func mergeOthers(
-        _ came: Set<ByteString>, _ held: HeldState?, _ merge: StateMerge, _ mutations: inout [Mutation]
+    private mutating func mergeKeysNotImported(
+        _ came: Set<ByteString>, _ held: UnchangedPeerState?, _ merge: StateMerge,
+        _ mutations: inout [Mutation]
     ) {
         for key in entries.keys.sorted() where !came.contains(key) {
             guard let theirs = held?.entry(of: key) else {
@@ -107,7 +109,7 @@ extension ReplicatedStore {
         }
     }
 
-    private mutating func advance(to theirs: [UInt64]) {
+    private mutating func advanceCounters(to theirs: [UInt64]) {
         for (index, counter) in theirs.enumerated() where seen[index] < counter {
             seen[index] = counter
             // Drop this origin's log, because it would have a gap where the skipped deltas belong.
@@ -124,25 +126,25 @@ extension ReplicatedStore {
     ) {
         var entry = entries[key] ?? Entry()
         let before = hash(of: entry, key)
-        let wasShown = entry.kind != nil && !entry.isHidden
-        let time = entry.isPlain ? nil : entry.contents.expiry?.winner(replicas)?.value
+        let wasShown = entry.kind != nil && !entry.isExpiredLocally
+        let time = entry.isPlain ? nil : entry.contents.expiry?.winningRegister(replicas)?.value
         entryBytes -= entry.footprint
-        entry.change { contents in contents = merge.merge(contents, theirs) }
+        entry.modifyContents { contents in contents = merge.merge(contents, theirs) }
         if !entry.isEmpty { entryBytes += entry.footprint }
         entries[key] = entry.isEmpty ? nil : entry
-        if let time { noteRest(of: key, until: time) }
-        if !entry.isPlain { noteReimported(key) }
-        if entry.kind == .stream { noteEntries(of: key) }
-        if !entry.isPlain, entry.contents.isUnsettled { unsettled.insert(key) }
+        if let time { expireSurvivingWrites(of: key, until: time) }
+        if !entry.isPlain { checkReimportConflict(key) }
+        if entry.kind == .stream { checkStreamConflicts(of: key) }
+        if !entry.isPlain, entry.contents.hasInvisibleData { unsettled.insert(key) }
         guard hash(of: entry, key) != before else { return }
         if wasShown { mutations.append(.delete(key)) }
         guard let kind = entry.kind else { return }
-        if entry.isHidden, let index = entries.index(of: key) {
-            entries[index].value.change { $0.hiddenAt = nil }
+        if entry.isExpiredLocally, let index = entries.index(of: key) {
+            entries[index].value.modifyContents { $0.hiddenAt = nil }
         }
         let contents = entry.contents
-        contents.show(kind, of: key, replicas, &mutations)
-        let expiry = contents.shownExpiry(replicas)
+        contents.appendCreationMutations(kind, of: key, replicas, &mutations)
+        let expiry = contents.visibleExpiry(replicas)
         if expiry != .never { mutations.append(.setExpiry(key, expiry.time)) }
     }
 }
@@ -155,13 +157,13 @@ struct StateMerge {
 
     func merge(_ one: Entry.Contents, _ other: Entry.Contents) -> Entry.Contents {
         var result = one
-        result.string = cell(one.string, other.string)
-        result.expiry = cell(one.expiry, other.expiry)
-        result.hash = collection(one.hash, other.hash)
-        result.members = collection(one.members, other.members)
-        result.scores = collection(one.scores, other.scores)
-        result.entries = collection(one.entries, other.entries)
-        result.list = list(one.list, other.list)
+        result.string = mergeCells(one.string, other.string)
+        result.expiry = mergeCells(one.expiry, other.expiry)
+        result.hash = mergeCollections(one.hash, other.hash)
+        result.members = mergeCollections(one.members, other.members)
+        result.scores = mergeCollections(one.scores, other.scores)
+        result.entries = mergeCollections(one.entries, other.entries)
+        result.list = mergeLists(one.list, other.list)
         return result
     }
 
@@ -169,7 +171,7 @@ struct StateMerge {
         replica < counters.count && counters[replica] >= counter
     }
 
-    private func cell<Value>(_ one: Cell<Value>?, _ other: Cell<Value>?) -> Cell<Value>? {
+    private func mergeCells<Value>(_ one: Cell<Value>?, _ other: Cell<Value>?) -> Cell<Value>? {
         if one == nil, other == nil { return nil }
         let left = one?.parts ?? .init()
         let right = other?.parts ?? .init()
@@ -195,12 +197,12 @@ struct StateMerge {
             if !covers(mine, sum.start.replica, sum.last) { parts.sums.append(sum) }
         }
         // Drop this replica's fully removed sums, because it will begin a new sum anyway.
-        parts.sums.removeAll { $0.isHollow && $0.start.replica == 0 }
+        parts.sums.removeAll { $0.isFullyRemoved && $0.start.replica == 0 }
         let cell = Cell(parts)
         return cell.isEmpty ? nil : cell
     }
 
-    private func merge(_ one: Sum, _ other: Sum) -> Sum {
+    private func merge(_ one: IncrementSum, _ other: IncrementSum) -> IncrementSum {
         var sum = one.last >= other.last ? one : other
         if other.floor > sum.floor {
             sum.floor = other.floor
@@ -213,21 +215,21 @@ struct StateMerge {
         return sum
     }
 
-    private func collection<Value>(
+    private func mergeCollections<Value>(
         _ one: CellCollection<Value>, _ other: CellCollection<Value>
     ) -> CellCollection<Value> {
         if one.isEmpty, other.isEmpty { return one }
         var result = CellCollection<Value>()
         for (name, mine) in one.cells {
-            if let merged = cell(mine, other[name]) { result.insert(name, merged) }
+            if let merged = mergeCells(mine, other[name]) { result.insert(name, merged) }
         }
         for (name, theirs) in other.cells where one[name] == nil {
-            if let merged = cell(nil, theirs) { result.insert(name, merged) }
+            if let merged = mergeCells(nil, theirs) { result.insert(name, merged) }
         }
         return result
     }
 
-    private func list(_ one: ListContent, _ other: ListContent) -> ListContent {
+    private func mergeLists(_ one: ListContent, _ other: ListContent) -> ListContent {
         if one.isEmpty, other.isEmpty { return one }
         let order = ListOrder(replicas: replicas)
         let left = one.elements
@@ -240,7 +242,7 @@ struct StateMerge {
                 i == left.count
                 ? 1 : j == right.count ? -1 : order.compare(left[i].position, right[j].position)
             let position = side <= 0 ? left[i].position : right[j].position
-            if let merged = cell(side <= 0 ? left[i].cell : nil, side >= 0 ? right[j].cell : nil) {
+            if let merged = mergeCells(side <= 0 ? left[i].cell : nil, side >= 0 ? right[j].cell : nil) {
                 result.append(ListContent.Element(position: position, cell: merged))
             }
             if side <= 0 { i += 1 }
@@ -253,27 +255,28 @@ struct StateMerge {
 // MARK: - Translating dots from another replica table
 
 extension Entry.Contents {
-    fileprivate func renamed(_ name: (LocalDot) -> LocalDot) -> Entry.Contents {
+    fileprivate func mappingDots(_ name: (LocalDot) -> LocalDot) -> Entry.Contents {
         var result = Entry.Contents()
-        result.string = string?.renamed(name)
-        result.expiry = expiry?.renamed(name)
-        result.hash = hash.renamed(name)
-        result.members = members.renamed(name)
-        result.scores = scores.renamed(name)
-        result.entries = entries.renamed(name)
+        result.string = string?.mappingDots(name)
+        result.expiry = expiry?.mappingDots(name)
+        result.hash = hash.mappingDots(name)
+        result.members = members.mappingDots(name)
+        result.scores = scores.mappingDots(name)
+        result.entries = entries.mappingDots(name)
         result.list = ListContent(
             list.elements.map { element in
                 let steps = element.position.steps.map {
                     ListPosition.Step(digit: $0.digit, dot: name($0.dot), offset: $0.offset)
                 }
-                return ListContent.Element(position: ListPosition(steps), cell: element.cell.renamed(name))
+                return ListContent.Element(
+                    position: ListPosition(steps), cell: element.cell.mappingDots(name))
             })
         return result
     }
 }
 
 extension Cell {
-    fileprivate func renamed(_ name: (LocalDot) -> LocalDot) -> Cell {
+    fileprivate func mappingDots(_ name: (LocalDot) -> LocalDot) -> Cell {
         var parts = parts
         for index in parts.registers.indices { parts.registers[index].dot = name(parts.registers[index].dot) }
         for index in parts.sums.indices {
@@ -285,9 +288,9 @@ extension Cell {
 }
 
 extension CellCollection {
-    fileprivate func renamed(_ name: (LocalDot) -> LocalDot) -> CellCollection {
+    fileprivate func mappingDots(_ name: (LocalDot) -> LocalDot) -> CellCollection {
         var result = CellCollection()
-        for (field, cell) in cells { result.insert(field, cell.renamed(name)) }
+        for (field, cell) in cells { result.insert(field, cell.mappingDots(name)) }
         return result
     }
 }

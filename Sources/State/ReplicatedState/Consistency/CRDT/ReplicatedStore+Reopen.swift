@@ -21,7 +21,7 @@
 import Primitives
 
 /// Values that a merge has kept although the other replicas may have deleted them.
-package struct DoubtfulValues: Equatable, Sendable {
+package struct PossiblyDeletedValues: Equatable, Sendable {
     /// The departed replica that wrote the values.
     let origin: ReplicaID
     let keyCount: Int
@@ -30,7 +30,7 @@ package struct DoubtfulValues: Equatable, Sendable {
 }
 
 /// The differences between the seals of this store and those of an imported state.
-struct SealReview {
+struct SealComparison {
     /// The lifecycle states of the replicas whose seals are reopened, by replica index. They replace those of both sides.
     var reopened: [Int: ReplicaLifecycle] = [:]
     /// The indices of the replicas whose agreed last counter is known only as a lower bound.
@@ -41,17 +41,17 @@ struct SealReview {
 
 extension ReplicaLifecycle {
     /// Whether the replica had been forgotten and has only been mentioned again, so that its counter isn't the agreed one.
-    var isRecalled: Bool { self == .recalled }
+    var wasForgottenEarlier: Bool { self == .recalled }
 
     static let recalled: ReplicaLifecycle = .retired(time: HybridTime(raw: 0))
 
     /// Returns the replica's agreed last counter and the time of its seal, given its seen counter, or nil if no seal is known.
-    func end(seen: UInt64) -> (counter: UInt64, time: HybridTime)? {
+    func agreedEnd(seen: UInt64) -> (counter: UInt64, time: HybridTime)? {
         switch self {
         case .sealed(_, let counter, let time): (counter, time)
         // A seen counter of zero isn't a seal: it belongs to a replica that an import has just introduced, and no seal has that
         // counter.
-        case .retired(let time): isRecalled || seen == 0 ? nil : (seen, time)
+        case .retired(let time): wasForgottenEarlier || seen == 0 ? nil : (seen, time)
         case .live, .left, .free: nil
         }
     }
@@ -59,12 +59,12 @@ extension ReplicaLifecycle {
 
 extension ReplicatedStore {
     /// Returns a departed replica about whose last change the delta's origin and this store disagree, if there is one.
-    func disputedEnd(in delta: Delta) -> ReplicaID? {
+    func replicaWithDisputedEnd(in delta: Delta) -> ReplicaID? {
         for operation in delta.operations {
             guard case .seal(let dot) = operation.action, let index = replicas.position(of: dot.replica),
                 seen[index] > dot.counter
             else { continue }
-            if !standings[index].isRetired || !isRestoring && !standings[index].isRecalled {
+            if !standings[index].isRetired || !isRestoring && !standings[index].wasForgottenEarlier {
                 return dot.replica
             }
         }
@@ -72,15 +72,15 @@ extension ReplicatedStore {
         guard !isRestoring else { return nil }
         return delta.dependencies.entries.first { entry in
             guard let index = replicas.position(of: entry.replica) else { return false }
-            return seen[index] < entry.counter && standings[index].end(seen: seen[index]) != nil
+            return seen[index] < entry.counter && standings[index].agreedEnd(seen: seen[index]) != nil
         }?.replica
     }
 
     /// Returns a sealed replica whose seal the digest's sender lacks, and of which the sender may have more changes than the seal
     /// covers.
-    func missedSeal(in digest: GossipMessage.Digest) -> ReplicaID? {
+    func replicaWithMissedSeal(in digest: GossipMessage.Digest) -> ReplicaID? {
         digest.version.entries.first { entry in
-            hasAll(of: entry.replica) && counter(of: entry.replica) < entry.counter
+            hasAllChanges(of: entry.replica) && counter(of: entry.replica) < entry.counter
                 && !digest.seals.contains { $0.replica == entry.replica }
         }?.replica
     }
@@ -88,12 +88,14 @@ extension ReplicatedStore {
     /// Compares this store's seals with those of an imported state, before merging it.
     ///
     /// - Parameter theirs: the sender's counters, which are corrected for the replicas that it has forgotten.
-    func reviewSeals(of head: StateImport.Head, _ positions: [Int], _ theirs: inout [UInt64]) -> SealReview {
-        var review = SealReview()
+    func compareSeals(of head: StateImport.Head, _ positions: [Int], _ theirs: inout [UInt64])
+        -> SealComparison
+    {
+        var review = SealComparison()
         var rows: [Int: Int] = [:]
         for (row, index) in positions.enumerated() where index != 0 { rows[index] = row }
         for index in standings.indices.dropFirst() where standings[index] != .free {
-            if let row = rows[index], !head.standings[row].isRecalled {
+            if let row = rows[index], !head.standings[row].wasForgottenEarlier {
                 compareEnds(of: index, with: row, of: head, positions, &review)
             } else if standings[index].hasContext,
                 rows[index] != nil || head.hasForgotten(replicas.names[index])
@@ -107,18 +109,18 @@ extension ReplicatedStore {
     /// Compares both sides' seals of a replica that both know, and reopens the seal if they disagree.
     private func compareEnds(
         of index: Int, with row: Int, of head: StateImport.Head, _ positions: [Int],
-        _ review: inout SealReview
+        _ review: inout SealComparison
     ) {
-        let own = standings[index].end(seen: seen[index])
-        let other = head.standings[row].end(seen: head.seen[row])
-        if let other, head.seen[row] < seen[index], !standings[index].isRecalled {
+        let own = standings[index].agreedEnd(seen: seen[index])
+        let other = head.standings[row].agreedEnd(seen: head.seen[row])
+        if let other, head.seen[row] < seen[index], !standings[index].wasForgottenEarlier {
             if case .sealed(let by, let counter, _) = standings[index], counter < seen[index],
-                !head.hasSeen(replicas.dot(by))
+                !head.hasSeen(replicas.globalDot(by))
             {
                 // Keep the local state, because the seal is already reopened and the sender hasn't learned of that yet.
                 review.reopened[index] = standings[index]
             } else {
-                reopen(index, at: min(other.counter, own?.counter ?? .max), other.time, &review)
+                reopenSeal(index, at: min(other.counter, own?.counter ?? .max), other.time, &review)
             }
         } else if case .sealed(let by, let counter, let time) = head.standings[row], counter < head.seen[row]
         {
@@ -128,16 +130,16 @@ extension ReplicatedStore {
             review.reopened[index] = .sealed(by: dot, at: counter, time: time)
             review.requiresTransfer = true
         } else if let own, seen[index] < head.seen[row] {
-            reopen(index, at: own.counter, own.time, &review)
+            reopenSeal(index, at: own.counter, own.time, &review)
         }
     }
 
     /// Estimates how many of a replica's changes the sender had seen before it forgot that replica.
     private func estimateEnd(
-        of index: Int, forgottenBy head: StateImport.Head, _ review: inout SealReview
+        of index: Int, forgottenBy head: StateImport.Head, _ review: inout SealComparison
     ) -> UInt64 {
         if case .sealed(let by, let counter, _) = standings[index] {
-            if head.hasSeen(replicas.dot(by)) { return seen[index] }
+            if head.hasSeen(replicas.globalDot(by)) { return seen[index] }
             if counter < seen[index] {
                 review.reopened[index] = standings[index]
                 return counter
@@ -154,7 +156,7 @@ extension ReplicatedStore {
             known = max(known, contexts[other][index])
         }
         guard known < seen[index] else { return seen[index] }
-        reopen(index, at: known, head.lastSeal, &review)
+        reopenSeal(index, at: known, head.lastSeal, &review)
         review.doubtful.append(index)
         return known
     }
@@ -171,7 +173,7 @@ extension ReplicatedStore {
         }
         // A replica that has seen more changes of the departed replica's successor than this store has was on the sealer's side.
         for (column, successor) in head.replicas.enumerated()
-        where departed.isSucceeded(by: successor) && !hasAll(of: successor) {
+        where departed.isSucceeded(by: successor) && !hasAllChanges(of: successor) {
             for (row, context) in head.contexts.enumerated()
             where column < context.count && context[column] > counter(of: successor) {
                 hashes.insert(head.replicas[row].hash)
@@ -180,8 +182,10 @@ extension ReplicatedStore {
         return hashes
     }
 
-    /// Marks a replica as sealed by the next local change, which `requireTransfer` writes.
-    private func reopen(_ index: Int, at counter: UInt64, _ time: HybridTime, _ review: inout SealReview) {
+    /// Marks a replica as sealed by the next local change, which `forceStateTransfer` writes.
+    private func reopenSeal(
+        _ index: Int, at counter: UInt64, _ time: HybridTime, _ review: inout SealComparison
+    ) {
         review.reopened[index] = .sealed(by: LocalDot(0, seen[0] + 1), at: counter, time: time)
         review.requiresTransfer = true
     }
@@ -189,7 +193,7 @@ extension ReplicatedStore {
     /// Caps the causal contexts of reopened replicas; call it before the counters advance. Retiring declared that all replicas
     /// had seen everything, which must not extend to the missed changes, or a removal would delete values that its origin never
     /// had.
-    mutating func limitContexts(_ review: SealReview) {
+    mutating func limitContexts(_ review: SealComparison) {
         for index in review.reopened.keys {
             for other in contexts.indices where index < contexts[other].count {
                 contexts[other][index] = min(contexts[other][index], seen[index])
@@ -198,22 +202,22 @@ extension ReplicatedStore {
     }
 
     /// Applies the reopened seals. Call it after the sender's lifecycle states are adopted, and before any other change.
-    mutating func finishReview(_ review: SealReview, at now: Now) {
+    mutating func applyReopenedSeals(_ review: SealComparison, at now: Now) {
         for (index, standing) in review.reopened {
             standings[index] = standing
             log.drop(of: index, upTo: .max)
         }
-        if review.requiresTransfer { requireTransfer(at: now) }
+        if review.requiresTransfer { forceStateTransfer(at: now) }
     }
 
     /// Writes a change that peers can get only by a state transfer.
-    private mutating func requireTransfer(at now: Now) {
-        if let delta = announce(at: now) { joined.append(delta.encoded()) }
+    private mutating func forceStateTransfer(at now: Now) {
+        if let delta = writeNoOp(at: now) { joined.append(delta.encoded()) }
         log.drop(of: 0, upTo: .max)
     }
 
     /// Returns the keys that still have values from these replicas after a merge with a state that had none.
-    func doubtfulValues(of indices: [Int]) -> [DoubtfulValues] {
+    func possiblyDeletedValues(of indices: [Int]) -> [PossiblyDeletedValues] {
         indices.compactMap { index in
             var keys: [ByteString] = []
             for entry in entries.entries {
@@ -223,7 +227,7 @@ extension ReplicatedStore {
             }
             guard !keys.isEmpty else { return nil }
             let first = Array(keys.sorted().prefix(Limits.doubtfulKeysNamed))
-            return DoubtfulValues(origin: replicas.names[index], keyCount: keys.count, keys: first)
+            return PossiblyDeletedValues(origin: replicas.names[index], keyCount: keys.count, keys: first)
         }
     }
 }

@@ -3,9 +3,9 @@
 //
 // Theory of operation
 //
-//   A replica has left once a later epoch of it is known, or it was removed (`leave`). A store that knows this accepts the
+//   A replica has left once a later epoch of it is known, or it was removed (`removeReplica`). A store that knows this accepts the
 //   replica's changes only through replicas that already had them, and reports that in its digests, with the counter that it has
-//   seen (`closed`). Deltas that still wait for dependencies don't count, and are dropped (`close`). Once every live replica has
+//   seen (`closed`). Deltas that still wait for dependencies don't count, and are dropped (`markLeft`). Once every live replica has
 //   reported the same counter, none can get more changes: the first to do so would need another that already had more. Then the
 //   live replica with the lowest id writes a seal, which is a change like any other.
 //
@@ -42,7 +42,7 @@ enum ReplicaLifecycle: Hashable, Sendable {
 }
 
 /// A departed replica, whose changes are now accepted only through other replicas.
-struct Closing: Hashable, Sendable {
+struct DepartedReplica: Hashable, Sendable {
     var replica: ReplicaID
     /// Whether the replica was removed permanently, rather than having restarted in a later epoch or shut down cleanly.
     var isRemoved: Bool
@@ -62,22 +62,22 @@ extension ReplicatedStore {
     ///
     /// - Returns: whether any epoch of the replica was known.
     @discardableResult
-    package mutating func leave(_ hash: UInt64) -> Bool {
+    package mutating func removeReplica(_ hash: UInt64) -> Bool {
         var isKnown = false
         for (index, name) in replicas.names.enumerated() where index != 0 && name.hash == hash {
             isKnown = true
-            if isLive(index) { close(index) }
+            if isLive(index) { markLeft(index) }
         }
         if isKnown { removed.insert(hash) }
         return isKnown
     }
 
     /// Marks as left every epoch that has a known successor, and every epoch of a removed replica that became known after the removal.
-    mutating func noteSuccessions() {
+    mutating func markSupersededEpochs() {
         for index in standings.indices.dropFirst() where isLive(index) {
             let name = replicas.names[index]
             if removed.contains(name.hash) || replicas.names.contains(where: { name.isSucceeded(by: $0) }) {
-                close(index)
+                markLeft(index)
             }
         }
     }
@@ -85,40 +85,40 @@ extension ReplicatedStore {
     /// Marks a replica as left. From now on, digests report its counter, and peers rely on that value. Its buffered deltas could
     /// raise the counter later, although a power failure may have erased them everywhere else. So they are dropped, as are those
     /// that it may have relayed for other departed replicas. Any replica that has them sends them again.
-    mutating func close(_ index: Int) {
+    mutating func markLeft(_ index: Int) {
         standings[index] = .left
         let departed = Set(standings.indices.filter { !isLive($0) }.map { replicas.names[$0] })
         early.removeAll { departed.contains($0.origin) }
     }
 
     /// The replicas that have left but aren't sealed yet, for a digest. Their changes are now accepted only through other replicas.
-    var closed: [Closing] {
-        var closed: [Closing] = []
+    var departedReplicas: [DepartedReplica] {
+        var closed: [DepartedReplica] = []
         for index in standings.indices where standings[index] == .left {
             let name = replicas.names[index]
-            closed.append(Closing(replica: name, isRemoved: removed.contains(name.hash)))
+            closed.append(DepartedReplica(replica: name, isRemoved: removed.contains(name.hash)))
         }
         return closed.sorted { $0.replica < $1.replica }
     }
 
     /// The seals that not every live replica is known to have seen.
-    var openSeals: [Seal] {
+    var unacknowledgedSeals: [Seal] {
         var seals: [Seal] = []
         for (index, standing) in standings.enumerated() {
             guard case .sealed(let by, let counter, _) = standing else { continue }
             let last: UInt64 = max(counter, seen[index])
-            seals.append(Seal(replica: replicas.names[index], counter: last, by: replicas.dot(by)))
+            seals.append(Seal(replica: replicas.names[index], counter: last, by: replicas.globalDot(by)))
         }
         return seals.sorted { $0.replica < $1.replica }
     }
 
     /// Records which replicas a live peer considers to have left, and its counters for them.
-    mutating func observe(closed: [Closing], version: VersionVector, of replica: ReplicaID) {
+    mutating func observe(closed: [DepartedReplica], version: VersionVector, of replica: ReplicaID) {
         guard let position = replicas.position(of: replica), position != 0 else { return }
         closings[position] = [:]
         for closing in closed {
             guard let other = replicas.position(of: closing.replica), other != 0 else { continue }
-            if closing.isRemoved { leave(closing.replica.hash) }
+            if closing.isRemoved { removeReplica(closing.replica.hash) }
             closings[position]?[other] = version[closing.replica]
         }
         // Include replicas from which the peer has changes and this store has none.
@@ -131,8 +131,8 @@ extension ReplicatedStore {
     /// Seals the departed replicas whose last counter all live replicas agree on, if this replica has the lowest id among them.
     ///
     /// - Returns: the delta for the other replicas and the durable log; nil if nothing was sealed.
-    package mutating func seal(at now: Now) -> Delta? {
-        noteSuccessions()
+    package mutating func sealAgreedReplicas(at now: Now) -> Delta? {
+        markSupersededEpochs()
         let live = standings.indices.filter { isLive($0) }
         // Don't seal while no other live replica is known, because this one can't tell which changes others have seen.
         guard live.count > 1 else { return nil }
@@ -171,7 +171,7 @@ extension ReplicatedStore {
 
     /// Extends a replica's causal context by the seals that it has seen. Seeing a seal implies seeing all changes of the sealed
     /// replica, although later deltas don't state that.
-    mutating func followSeals(_ replica: Int) {
+    mutating func extendContextBySeals(_ replica: Int) {
         var hasMore = true
         while hasMore {
             hasMore = false
@@ -188,9 +188,9 @@ extension ReplicatedStore {
 
     /// Retires the sealed replicas whose seal every live replica has seen.
     mutating func retire() {
-        for other in standings.indices.dropFirst() where isLive(other) { followSeals(other) }
+        for other in standings.indices.dropFirst() where isLive(other) { extendContextBySeals(other) }
         for (index, standing) in standings.enumerated() {
-            if standing == .left, seen[index] == 0, isUnheard(index) { release(index) }
+            if standing == .left, seen[index] == 0, isUnseenByPeers(index) { releaseIndex(index) }
             guard case .sealed(let by, _, let time) = standing else { continue }
             guard
                 standings.indices.dropFirst().allSatisfy({ !isLive($0) || covers(contexts[$0], by) })
@@ -199,7 +199,9 @@ extension ReplicatedStore {
             retire(index, time)
         }
         retireSealsOfRetired()
-        if standings.count(where: { $0.isRetired }) >= retiredInUse + retiredMaximum { sweep() }
+        if standings.count(where: { $0.isRetired }) >= retiredInUse + retiredMaximum {
+            forgetUnusedReplicas()
+        }
     }
 
     /// Retires the replicas that were sealed by a retired replica. Version vectors omit retired replicas, so no digest would ever
@@ -236,20 +238,20 @@ extension ReplicatedStore {
     }
 
     /// Forgets the retired replicas that no stored dot (change id) refers to, which frees their indices.
-    mutating func sweep() {
+    mutating func forgetUnusedReplicas() {
         var isUsed = [Bool](repeating: false, count: seen.count)
         for entry in entries.entries { entry.value.forEachDot { isUsed[$0.replica] = true } }
         let isAnyoneExpected = standings.indices.contains { mayReturn($0) }
         for (index, standing) in standings.enumerated() where !isUsed[index] {
-            guard case .retired(let time) = standing, !hasEarlier(index) else { continue }
-            if !isAnyoneExpected || !isOnlyName(index) { forget(index, time) }
+            guard case .retired(let time) = standing, !hasUnretiredEarlierEpoch(index) else { continue }
+            if !isAnyoneExpected || !isOnlyKnownEpoch(index) { forget(index, time) }
         }
         // Remember how many retired replicas remain, because another full scan is worthwhile only after several more are retired.
         retiredInUse = standings.count { $0.isRetired }
     }
 
     /// Whether no live peer has any change of the replica.
-    private func isUnheard(_ index: Int) -> Bool {
+    private func isUnseenByPeers(_ index: Int) -> Bool {
         standings.indices.dropFirst().allSatisfy { other in
             !isLive(other) || closings[other].map { ($0[index] ?? 0) == 0 } ?? false
         }
@@ -257,7 +259,7 @@ extension ReplicatedStore {
 
     /// Returns whether an earlier epoch of the replica isn't yet fully seen by all. Forgetting this epoch would make that one
     /// count as forgotten too.
-    private func hasEarlier(_ index: Int) -> Bool {
+    private func hasUnretiredEarlierEpoch(_ index: Int) -> Bool {
         let name = replicas.names[index]
         return standings.indices.contains {
             standings[$0].hasContext && replicas.names[$0].isSucceeded(by: name)
@@ -266,7 +268,7 @@ extension ReplicatedStore {
 
     private mutating func forget(_ index: Int, _ time: HybridTime) {
         let name = replicas.names[index]
-        release(index)
+        releaseIndex(index)
         if replicas.names.contains(where: { $0.hash == name.hash }) {
             forgotten[name.hash] = max(forgotten[name.hash] ?? 0, name.epoch)
         } else {
@@ -277,14 +279,14 @@ extension ReplicatedStore {
     }
 
     /// Frees the replica's index.
-    private mutating func release(_ index: Int) {
+    private mutating func releaseIndex(_ index: Int) {
         replicas.remove(index)
         seen[index] = 0
         standings[index] = .free
         advancedReplicas.removeAll { $0 == index }
         contexts[index] = []
         for other in contexts.indices where index < contexts[other].count { contexts[other][index] = 0 }
-        unsettled.forget(index)
+        unsettled.clearReplicaIndex(index)
         absences.forget(index)
         closings[index] = nil
         for other in closings.keys { closings[other]?[index] = nil }

@@ -1,4 +1,4 @@
-// Garbage collection of metadata that every replica has seen: see `Unsettled`.
+// Garbage collection of metadata that every replica has seen: see `GarbageCollectionQueue`.
 
 extension ReplicatedStore {
     /// Records the version vector that another replica reports.
@@ -22,7 +22,7 @@ extension ReplicatedStore {
                 raiseContext(of: position, other, to: .max)
             }
         }
-        settle()
+        collectGarbage()
     }
 
     /// Returns whether a version vector covers every change that this store has seen.
@@ -33,8 +33,8 @@ extension ReplicatedStore {
     }
 
     /// Garbage-collects the metadata and logged deltas that every replica has seen.
-    package mutating func settle() {
-        noteSuccessions()
+    package mutating func collectGarbage() {
+        markSupersededEpochs()
         for index in seen.indices { log.drop(of: index, upTo: stableCounter(of: index)) }
         let away = absences.away
         if !away.isEmpty {
@@ -45,15 +45,17 @@ extension ReplicatedStore {
         }
         // Retire replicas after trimming the logs, so that a peer that needs a retired replica's changes finds none.
         retire()
-        if away.isEmpty { unsettled.reopen() }
+        if away.isEmpty { unsettled.resumeDeferred() }
         for _ in 0..<2 {
-            unsettled.close(seen)
+            unsettled.closeGeneration(seen)
             guard !unsettled.closed.isEmpty else { return }
-            if isStable(unsettled.bound) {
-                for key in unsettled.takeClosed() where !unsettled.open.contains(key) { forget(key) }
-            } else if !away.isEmpty, isStable(unsettled.bound, besides: away) {
-                for key in unsettled.takeClosed() where !unsettled.open.contains(key) {
-                    forget(key, besides: away)
+            if isSeenByAllReplicas(unsettled.bound) {
+                for key in unsettled.takeClosedGeneration() where !unsettled.open.contains(key) {
+                    dropInvisibleData(key)
+                }
+            } else if !away.isEmpty, isSeenByAllReplicas(unsettled.bound, besides: away) {
+                for key in unsettled.takeClosedGeneration() where !unsettled.open.contains(key) {
+                    dropInvisibleData(key, besides: away)
                 }
             } else {
                 return
@@ -70,7 +72,7 @@ extension ReplicatedStore {
         return least
     }
 
-    private func isStable(_ bound: [UInt64], besides away: Set<Int> = []) -> Bool {
+    private func isSeenByAllReplicas(_ bound: [UInt64], besides away: Set<Int> = []) -> Bool {
         for other in seen.indices.dropFirst() where isLive(other) && !away.contains(other) {
             for (index, counter) in bound.enumerated() where counter > 0 {
                 guard index < contexts[other].count, contexts[other][index] >= counter else { return false }
@@ -79,51 +81,51 @@ extension ReplicatedStore {
         return true
     }
 
-    private mutating func forget(_ key: ByteString) {
+    private mutating func dropInvisibleData(_ key: ByteString) {
         guard let index = entries.index(of: key), !entries[index].value.isPlain else { return }
-        changeEntry(at: index) { $0.forget() }
+        changeEntry(at: index) { $0.dropInvisibleData() }
     }
 
     /// Garbage-collects a key while some replicas are absent: drops only the fully removed sums of present replicas, and retains
     /// its other metadata.
-    private mutating func forget(_ key: ByteString, besides away: Set<Int>) {
+    private mutating func dropInvisibleData(_ key: ByteString, besides away: Set<Int>) {
         guard let index = entries.index(of: key), !entries[index].value.isPlain else { return }
         let present = Set(standings.indices.filter { isLive($0) && !away.contains($0) })
-        guard changeEntry(at: index, { $0.forget { present.contains($0) } }) else { return }
-        if !entries[index].value.isPlain, entries[index].value.contents.isUnsettled {
-            unsettled.keep(key)
+        guard changeEntry(at: index, { $0.dropInvisibleData { present.contains($0) } }) else { return }
+        if !entries[index].value.isPlain, entries[index].value.contents.hasInvisibleData {
+            unsettled.deferCollection(key)
         }
     }
 }
 
 extension Entry.Contents {
-    fileprivate mutating func forget() {
-        forget { _ in true }
+    fileprivate mutating func dropInvisibleData() {
+        dropInvisibleData { _ in true }
         if kind == nil { expiry = nil }
     }
 
     /// Drops the fully removed sums of the replicas that `isOf` selects.
-    fileprivate mutating func forget(of isOf: (Int) -> Bool) {
-        string?.forget(of: isOf)
+    fileprivate mutating func dropInvisibleData(of isOf: (Int) -> Bool) {
+        string?.dropInvisibleData(of: isOf)
         if string?.isEmpty ?? false { string = nil }
-        for field in hash.names where hash[field]?.hasHollow ?? false {
-            hash.change(field) { $0.forget(of: isOf) }
+        for field in hash.names where hash[field]?.hasFullyRemovedSum ?? false {
+            hash.modifyCell(field) { $0.dropInvisibleData(of: isOf) }
         }
-        for member in scores.names where scores[member]?.hasHollow ?? false {
-            scores.change(member) { $0.forget(of: isOf) }
+        for member in scores.names where scores[member]?.hasFullyRemovedSum ?? false {
+            scores.modifyCell(member) { $0.dropInvisibleData(of: isOf) }
         }
     }
 }
 
 extension Cell {
-    fileprivate var hasHollow: Bool {
-        if case .many(let parts) = self { return parts.sums.contains { $0.isHollow } }
+    fileprivate var hasFullyRemovedSum: Bool {
+        if case .many(let parts) = self { return parts.sums.contains { $0.isFullyRemoved } }
         return false
     }
 
-    fileprivate mutating func forget(of isOf: (Int) -> Bool) {
+    fileprivate mutating func dropInvisibleData(of isOf: (Int) -> Bool) {
         guard case .many(var parts) = self else { return }
-        parts.sums.removeAll { $0.isHollow && isOf($0.start.replica) }
+        parts.sums.removeAll { $0.isFullyRemoved && isOf($0.start.replica) }
         self = Cell(parts)
     }
 }

@@ -30,8 +30,8 @@ package struct ReplicatedStore: Sendable {
     var contexts: [[UInt64]] = [[]]
     package var clock = HybridLogicalClock()
     package internal(set) var log = DeltaLog()
-    var early = EarlyDeltas()
-    var unsettled = Unsettled()
+    var early = PendingDeltaBuffer()
+    var unsettled = GarbageCollectionQueue()
     /// Indices of the replicas whose counters have advanced since the last local delta.
     var advancedReplicas: [Int] = []
     /// The locally expired keys, each with the time at which this replica stops waiting for another to delete it, in order of time.
@@ -41,7 +41,7 @@ package struct ReplicatedStore: Sendable {
     /// The counters that each live replica last reported for the replicas that it considers to have left. Both keys are replica
     /// indices.
     var closings: [Int: [Int: UInt64]] = [:]
-    var absences = Absences()
+    var absences = AbsentReplicas()
     /// The maximum number of log bytes that are retained only for absent replicas.
     package var absentLogBytesMaximum = Limits.absentLogBytesMaximum
     /// The time of the latest seal that this store has seen, and (`horizon`) that of the latest seal whose replica has since been
@@ -65,7 +65,7 @@ package struct ReplicatedStore: Sendable {
     /// The encoding of this replica's most recent delta.
     package internal(set) var committed: [UInt8] = []
     /// The draft of the next commit, which holds up to a megabyte of staged strings; see `absorb`.
-    var open: Draft?
+    var open: DeltaDraft?
     /// A reusable buffer for the next draft's strings.
     var room = CompactWriter()
     /// The encoded deltas that were joined, in order, until they are collected for the durable log.
@@ -154,30 +154,32 @@ extension ReplicatedStore {
         case .begin: return
         default: break
         }
-        guard change.reports else { return applyToKey(change, &mutations) }
-        let meeting = meet(change)
+        guard change.producesMutations else { return applyToKey(change, &mutations) }
+        let meeting = captureKeyState(change)
         applyToKey(change, &mutations)
-        noteAmendment(change, meeting)
+        detectConflict(change, meeting)
     }
 
     private mutating func applyToKey(_ change: Change, _ mutations: inout [Mutation]) {
         let key = change.operation.key
         guard let index = entries.index(of: key) else {
             var entry = Entry()
-            entry.change { $0.apply(change, &mutations) }
+            entry.modifyContents { $0.apply(change, &mutations) }
             if !entry.isEmpty { entries.insert(key, entry) }
             if !entry.isEmpty { entryBytes += entry.footprint }
-            note(entry, key)
+            trackForCollection(entry, key)
             return
         }
-        if changeEntry(at: index, { $0.apply(change, &mutations) }) { note(entries[index].value, key) }
+        if changeEntry(at: index, { $0.apply(change, &mutations) }) {
+            trackForCollection(entries[index].value, key)
+        }
     }
 
     /// Modifies an entry's contents. Returns false if the entry became empty, in which case it is removed.
     @discardableResult
     mutating func changeEntry(at index: Int, _ body: (inout Entry.Contents) -> Void) -> Bool {
         entryBytes -= entries[index].value.footprint
-        entries[index].value.change(body)
+        entries[index].value.modifyContents(body)
         guard !entries[index].value.isEmpty else {
             entries.remove(at: index)
             return false
@@ -187,8 +189,8 @@ extension ReplicatedStore {
     }
 
     /// Tracks the key for garbage collection if its entry has invisible metadata.
-    private mutating func note(_ entry: Entry, _ key: ByteString) {
-        guard !entry.isPlain, entry.contents.isUnsettled else { return }
+    private mutating func trackForCollection(_ entry: Entry, _ key: ByteString) {
+        guard !entry.isPlain, entry.contents.hasInvisibleData else { return }
         unsettled.insert(key)
     }
 
@@ -197,8 +199,10 @@ extension ReplicatedStore {
         var fine: [Mutation] = []
         // Remove plain strings directly. Iterate backwards, so that a removal doesn't move an entry that hasn't been visited yet.
         for index in (0..<entries.count).reversed() where amendments.isEmpty {
-            guard let dot = entries[index].value.plain?.dot, change.context.covers(dot) else { continue }
-            if change.reports { fine.append(.delete(entries[index].key)) }
+            guard let dot = entries[index].value.plainRegister?.dot, change.context.covers(dot) else {
+                continue
+            }
+            if change.producesMutations { fine.append(.delete(entries[index].key)) }
             entries.remove(at: index)
         }
         for key in entries.keys.sorted() {
@@ -208,15 +212,15 @@ extension ReplicatedStore {
                     operation: one, dot: change.dot, time: change.time, context: change.context,
                     replicas: change.replicas), &fine)
         }
-        guard change.reports else { return }
-        let isAllGone = !entries.entries.contains { $0.value.kind != nil && !$0.value.isHidden }
+        guard change.producesMutations else { return }
+        let isAllGone = !entries.entries.contains { $0.value.kind != nil && !$0.value.isExpiredLocally }
         mutations += isAllGone && !fine.isEmpty ? [.deleteAll] : fine
     }
 }
 
 /// The keys with invisible data that awaits garbage collection, in two generations. The older generation is collected once every
 /// replica has seen the changes that this replica had seen when the generation was closed.
-struct Unsettled: Sendable {
+struct GarbageCollectionQueue: Sendable {
     private(set) var open: Set<ByteString> = []
     /// The keys whose garbage collection is waiting for absent replicas.
     private(set) var kept: Set<ByteString> = []
@@ -225,10 +229,10 @@ struct Unsettled: Sendable {
 
     mutating func insert(_ key: ByteString) { open.insert(key) }
 
-    mutating func keep(_ key: ByteString) { kept.insert(key) }
+    mutating func deferCollection(_ key: ByteString) { kept.insert(key) }
 
     /// Resumes garbage collection of the deferred keys, once all absent replicas are back.
-    mutating func reopen() {
+    mutating func resumeDeferred() {
         guard !kept.isEmpty else { return }
         open.formUnion(kept)
         kept = []
@@ -236,7 +240,7 @@ struct Unsettled: Sendable {
 
     var isEmpty: Bool { open.isEmpty && closed.isEmpty && kept.isEmpty }
 
-    mutating func close(_ seen: [UInt64]) {
+    mutating func closeGeneration(_ seen: [UInt64]) {
         guard closed.isEmpty else { return }
         closed = open.sorted()
         open = []
@@ -244,9 +248,9 @@ struct Unsettled: Sendable {
     }
 
     /// Clears a replica index that is about to be reused.
-    mutating func forget(_ index: Int) { if index < bound.count { bound[index] = 0 } }
+    mutating func clearReplicaIndex(_ index: Int) { if index < bound.count { bound[index] = 0 } }
 
-    mutating func takeClosed() -> [ByteString] {
+    mutating func takeClosedGeneration() -> [ByteString] {
         defer { closed = [] }
         return closed
     }

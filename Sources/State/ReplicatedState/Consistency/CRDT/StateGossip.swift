@@ -32,9 +32,9 @@ package struct StateGossip: Sendable {
         /// Persist the store's whole state, because it was merged with another replica's.
         case reconciled
         /// A state transfer couldn't tell whether these values were deleted, and has kept them.
-        case kept(DoubtfulValues)
+        case kept(PossiblyDeletedValues)
         case apply([Mutation])
-        /// A peer may have acknowledged more of this replica's changes; see `acknowledgements`.
+        /// A peer may have acknowledged more of this replica's changes; see `acknowledgementCount`.
         case acknowledged
         case refused(InstanceID, GossipRefusal)
         /// A peer rejects this replica's messages. If `isPermanent`, it will do so even after a restart.
@@ -54,7 +54,7 @@ package struct StateGossip: Sendable {
     var peers: [Peer] = []
     package internal(set) var nextDeadline: MonotonicTime?
     var sessions: UInt64 = 0
-    var turns = Turns()
+    var turns = DigestRotation()
     /// The number of digests sent so far, which provides their sequence numbers.
     var digests: UInt64 = 0
 
@@ -63,7 +63,7 @@ package struct StateGossip: Sendable {
     /// The number of elements from which a delta isn't joined immediately, but is left in `deferred` for the caller to `join`.
     var largeElements = Int.max
     var deferred: (deltas: [[UInt8]], peer: InstanceID)?
-    /// See `LargeWork.isSnapshotRunning`.
+    /// See `BackgroundWorkState.isSnapshotRunning`.
     var isSnapshotRunning = false
     /// The highest current or later epoch of this replica for which a peer has changes that this process didn't make; nil if
     /// there is none.
@@ -94,13 +94,13 @@ extension StateGossip {
             peers.removeAll { $0.id == id }
             if peers.isEmpty { nextDeadline = nil }
         case .message(let id, let bytes): receive(bytes, from: id, &store, now, &effects)
-        case .committed: for index in peers.indices { pump(index, store, &effects) }
+        case .committed: for index in peers.indices { sendPendingDeltas(index, store, &effects) }
         case .deadline: tick(&store, now, &effects)
         }
     }
 
     /// Returns the number of peers that have this replica's changes up to and including `counter`.
-    package func acknowledgements(of counter: UInt64, store: ReplicatedStore) -> Int {
+    package func acknowledgementCount(of counter: UInt64, store: ReplicatedStore) -> Int {
         peers.count { $0.known[store.replica] >= counter }
     }
 
@@ -114,7 +114,7 @@ extension StateGossip {
         }
         let index = peers.firstIndex { id.bytes.lexicographicallyPrecedes($0.id.bytes) } ?? peers.count
         peers.insert(Peer(id: id), at: index)
-        tell(digest(store), wantsAnswer: true, index, now, &effects)
+        sendDigest(digest(store), wantsAnswer: true, index, now, &effects)
         if nextDeadline == nil { nextDeadline = now.monotonic + Limits.gossipInterval }
     }
 
@@ -122,17 +122,20 @@ extension StateGossip {
         guard let due = nextDeadline, now.monotonic >= due else { return }
         nextDeadline = now.monotonic + Limits.gossipInterval
         let isMet = peers.contains { $0.replica != nil }
-        for delta in [isMet ? store.begin(at: now) : nil, store.deleteExpired(at: now), store.seal(at: now)] {
+        for delta in [
+            isMet ? store.writeFirstChange(at: now) : nil, store.deleteExpired(at: now),
+            store.sealAgreedReplicas(at: now),
+        ] {
             if let delta { effects.append(.joined(delta.encoded())) }
         }
         let digest = digest(store)
-        let told = takeTurns(digest)
+        let told = selectDigestRecipients(digest)
         for index in peers.indices {
             if told.contains(index) {
-                tell(digest, wantsAnswer: peers[index].pace.isQuiet, index, now, &effects)
+                sendDigest(digest, wantsAnswer: peers[index].pace.isQuiet, index, now, &effects)
             }
             tickTransfer(index, &effects)
-            pump(index, store, &effects)
+            sendPendingDeltas(index, store, &effects)
         }
     }
 
@@ -140,10 +143,11 @@ extension StateGossip {
     func digest(_ store: ReplicatedStore) -> GossipMessage.Digest {
         GossipMessage.Digest(
             group: group, replica: store.replica, version: store.version, wantsAnswer: false, number: 0,
-            birth: store.birth, lastSeal: store.lastSeal, closed: store.closed, seals: store.openSeals)
+            birth: store.birth, lastSeal: store.lastSeal, closed: store.departedReplicas,
+            seals: store.unacknowledgedSeals)
     }
 
-    mutating func tell(
+    mutating func sendDigest(
         _ content: GossipMessage.Digest, wantsAnswer: Bool, _ index: Int, _ now: Now,
         _ effects: inout [Effect]
     ) {
@@ -175,14 +179,14 @@ extension StateGossip {
             return
         }
         statistics.messagesReceived += 1
-        peers[index].hear(at: now.monotonic)
+        peers[index].recordMessage(at: now.monotonic)
         let message: GossipMessage
         do { message = try GossipMessage(encoded: bytes) } catch {
             effects.append(.refused(id, .malformed(error)))
             return
         }
         if case .digest(let digest) = message {
-            if digest.wantsAnswer { tell(self.digest(store), wantsAnswer: false, index, now, &effects) }
+            if digest.wantsAnswer { sendDigest(self.digest(store), wantsAnswer: false, index, now, &effects) }
             return receiveDigest(digest, index, &store, now, &effects)
         }
         if case .refused(let name, let isPermanent) = message {
@@ -202,10 +206,10 @@ extension StateGossip {
             receiveAcknowledgement(version, progress, index, store, &effects)
         case .truncated(let origin): beginTransfer(origin, index, store, now, &effects)
         case .rangesAsked(let session, let round, let questions):
-            answer(session, round, questions, index, store, &effects)
+            answerRangeQueries(session, round, questions, index, store, &effects)
         case .rangesAnswered(let session, let round, let answers):
             receiveAnswers(session, round, answers, index, &effects)
-        case .stateWanted(let session, let offset): serve(session, offset, index, &effects)
+        case .stateWanted(let session, let offset): sendStatePieces(session, offset, index, &effects)
         case .statePiece(let piece): receivePiece(piece, index, &store, now, &effects)
         }
     }
@@ -224,12 +228,12 @@ extension StateGossip {
             effects.append(.refused(peers[index].id, .otherGroup(digest.group, own: group)))
             return
         }
-        if let epoch = store.usedEpoch(in: digest) {
+        if let epoch = store.highestConflictingEpoch(in: digest) {
             // This replica's disk has lost some of its own changes, so their counters must not be used again.
             usedEpoch = max(usedEpoch ?? 0, epoch)
             return effects.append(.refused(peers[index].id, .join(.impostor(store.replica))))
         }
-        guard !hasRunningNamesake(replica, store, now, &effects) else { return }
+        guard !hasOtherActiveEpoch(replica, store, now, &effects) else { return }
         do throws(JoinError) { try store.admit(digest) } catch {
             effects.append(.refused(peers[index].id, .join(error)))
             var isPermanent = false
@@ -242,15 +246,17 @@ extension StateGossip {
         store.observe(version, of: replica)
         peers[index].acknowledge(version, nil)
         peers[index].pace.reported = version
-        repair(index, of: replica, at: version, store, now.monotonic)
+        scheduleRepairs(index, of: replica, at: version, store, now.monotonic)
         effects.append(.acknowledged)
-        pump(index, store, &effects)
-        if let departed = store.missedSeal(in: digest) { send(.truncated(departed), index, &effects) }
+        sendPendingDeltas(index, store, &effects)
+        if let departed = store.replicaWithMissedSeal(in: digest) {
+            send(.truncated(departed), index, &effects)
+        }
     }
 
     /// Returns whether another epoch of the replica is still active as a peer. The new one then runs from a copy of its disk, and
     /// admitting it would evict the original. A replica that has merely restarted is admitted at one of its next digests.
-    private mutating func hasRunningNamesake(
+    private mutating func hasOtherActiveEpoch(
         _ replica: ReplicaID, _ store: ReplicatedStore, _ now: Now, _ effects: inout [Effect]
     ) -> Bool {
         for (index, peer) in peers.enumerated() {
@@ -258,7 +264,7 @@ extension StateGossip {
             // Ask a quiet peer for a digest first, because its silence means nothing until it has been asked.
             let mayBeQuiet: Bool = peer.pace.isQuiet && peers.count > fewPeers
             if mayBeQuiet, peer.pace.askedAt == nil {
-                tell(digest(store), wantsAnswer: true, index, now, &effects)
+                sendDigest(digest(store), wantsAnswer: true, index, now, &effects)
             }
             let since: MonotonicTime = mayBeQuiet ? peer.pace.askedAt ?? now.monotonic : peer.heardAt
             if now.monotonic - since < Limits.gossipInterval * 3 { return true }
@@ -272,7 +278,7 @@ extension StateGossip {
     ) {
         peers[index].acknowledge(version, progress)
         if version[store.replica] > 0 { effects.append(.acknowledged) }
-        pump(index, store, &effects)
+        sendPendingDeltas(index, store, &effects)
     }
 
     /// Joins deltas that were deferred.
@@ -308,21 +314,22 @@ extension StateGossip {
                 deferred = (Array(deltas[position...]), peers[index].id)
                 break
             }
-            peers[index].note(delta.origin, delta.to)
+            peers[index].recordKnown(delta.origin, delta.to)
             do throws(JoinError) { mutations += try store.join(delta, at: now) } catch {
                 effects.append(.refused(peers[index].id, .join(error)))
                 if case .disputedEnd = error { fetchState(index, store, now, &effects) }
                 // Stop here, because the following deltas depend on this one. All of them will be sent again.
                 break
             }
-            origins[delta.origin] = store.hasAll(of: delta.origin) ? delta.to : 1
+            origins[delta.origin] = store.hasAllChanges(of: delta.origin) ? delta.to : 1
         }
         finishJoin(mutations, &store, now, &effects)
         if deferred != nil, origins.entries.isEmpty { return }
         var seen = VersionVector()
         for entry in origins.entries {
             let counter = store.counter(of: entry.replica)
-            seen[entry.replica] = store.hasAll(of: entry.replica) ? max(counter, entry.counter) : counter
+            seen[entry.replica] =
+                store.hasAllChanges(of: entry.replica) ? max(counter, entry.counter) : counter
         }
         send(.acknowledgement(seen, nil), index, &effects)
     }
@@ -332,11 +339,11 @@ extension StateGossip {
     ) {
         for bytes in store.joined { effects.append(.joined(bytes)) }
         store.joined = []
-        let amended = store.amend(at: now)
+        let amended = store.writeAmendments(at: now)
         if amended != nil { effects.append(.joined(store.committed)) }
         let all = mutations + (amended ?? [])
         if !all.isEmpty { effects.append(.apply(all)) }
-        if amended != nil { for index in peers.indices { pump(index, store, &effects) } }
+        if amended != nil { for index in peers.indices { sendPendingDeltas(index, store, &effects) } }
     }
 
     private mutating func receivePart(

@@ -12,7 +12,7 @@ extension ReplicatedStore {
             ReplicaID(hash: hash, epoch: forgotten[hash] ?? 0).encode(into: &out)
         }
         out.unsigned(UInt64(removed.count))
-        for hash in removed.sorted() { out.fixed(hash) }
+        for hash in removed.sorted() { out.fixedUInt64(hash) }
         out.unsigned(UInt64(standings.count))
         for (index, standing) in standings.enumerated() {
             standing.encode(into: &out, seen: seen[index])
@@ -89,7 +89,7 @@ extension StateImport.Head {
             forgotten.append(try ReplicaID(from: &reader))
         }
         for _ in 0..<(try reader.count(of: "removed replicas", least: 8)) {
-            removed.append(try reader.fixed())
+            removed.append(try reader.fixedUInt64())
         }
         replicas = []
         seen = []
@@ -99,12 +99,12 @@ extension StateImport.Head {
         guard count > 0, count <= Limits.storeReplicasMaximum else {
             throw .tooLarge(what: "replicas", count: UInt64(count))
         }
-        for _ in 0..<count { try addReplica(&reader, count) }
+        for _ in 0..<count { try decodeReplica(&reader, count) }
         try checkReplicas(at: reader.offset)
-        for standing in standings { contexts.append(try context(of: standing, &reader)) }
+        for standing in standings { contexts.append(try decodeContext(of: standing, &reader)) }
     }
 
-    private mutating func addReplica(_ reader: inout CompactReader, _ count: Int) throws(CompactError) {
+    private mutating func decodeReplica(_ reader: inout CompactReader, _ count: Int) throws(CompactError) {
         let standing = try ReplicaLifecycle(from: &reader, count: count)
         standings.append(standing)
         let name = standing == .free ? ReplicaTable.nobody : try ReplicaID(from: &reader)
@@ -124,7 +124,7 @@ extension StateImport.Head {
         }
     }
 
-    private func context(
+    private func decodeContext(
         of standing: ReplicaLifecycle, _ reader: inout CompactReader
     ) throws(CompactError) -> [UInt64] {
         guard standing.hasContext else { return [] }

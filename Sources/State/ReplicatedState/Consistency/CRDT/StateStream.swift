@@ -91,15 +91,15 @@ package struct StateImport: Sendable {
         waiting += bytes
         var reader = CompactReader(waiting)
         var consumed = 0
-        while let record = try StateImport.frame(&reader) {
+        while let record = try StateImport.readRecord(&reader) {
             consumed = reader.offset
-            try add(record)
+            try decodeRecord(record)
         }
         if consumed > 0 { waiting.removeFirst(consumed) }
     }
 
     /// Reads the next length-prefixed record. Returns nil if the record hasn't fully arrived.
-    private static func frame(_ reader: inout CompactReader) throws(CompactError) -> [UInt8]? {
+    private static func readRecord(_ reader: inout CompactReader) throws(CompactError) -> [UInt8]? {
         guard reader.remaining > 0 else { return nil }
         let length: UInt64
         do { length = try reader.unsigned() } catch {
@@ -109,10 +109,10 @@ package struct StateImport: Sendable {
         guard length <= UInt64(Limits.stateRecordBytesMaximum) else {
             throw .tooLarge(what: "record", count: length)
         }
-        return length <= UInt64(reader.remaining) ? try reader.take(Int(length)) : nil
+        return length <= UInt64(reader.remaining) ? try reader.readBytes(Int(length)) : nil
     }
 
-    private mutating func add(_ record: [UInt8]) throws(CompactError) {
+    private mutating func decodeRecord(_ record: [UInt8]) throws(CompactError) {
         var reader = CompactReader(record)
         guard let head else {
             let version = try reader.byte()
@@ -120,14 +120,14 @@ package struct StateImport: Sendable {
                 throw .unknown(what: "version", value: UInt64(version))
             }
             self.head = try Head(from: &reader)
-            return try reader.finish()
+            return try reader.requireEnd()
         }
         let key = try reader.string()
         guard records.last.map({ $0.key < key }) ?? true, records.count < head.keyCount else {
             throw .notCanonical(at: 0)
         }
         records.append((key, try Entry.Contents(from: &reader, head.replicas)))
-        try reader.finish()
+        try reader.requireEnd()
     }
 
     /// Whether the header and all of its records have arrived.

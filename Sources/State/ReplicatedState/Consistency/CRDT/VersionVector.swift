@@ -34,25 +34,25 @@ package struct ReplicaID: Hashable, Comparable, Sendable, CustomStringConvertibl
     }
 
     func encode(into out: inout CompactWriter) {
-        out.fixed(hash)
+        out.fixedUInt64(hash)
         out.unsigned(UInt64(epoch))
     }
 
     /// Encodes the ID with an additional flag bit.
     func encode(into out: inout CompactWriter, isMarked: Bool) {
-        out.fixed(hash)
+        out.fixedUInt64(hash)
         out.unsigned(UInt64(epoch) << 1 | (isMarked ? 1 : 0))
     }
 
-    static func marked(from reader: inout CompactReader) throws(CompactError) -> (ReplicaID, Bool) {
-        let hash = try reader.fixed()
+    static func decodeWithFlag(from reader: inout CompactReader) throws(CompactError) -> (ReplicaID, Bool) {
+        let hash = try reader.fixedUInt64()
         let rest = try reader.unsigned()
         guard let epoch = UInt32(exactly: rest >> 1) else { throw .tooLarge(what: "epoch", count: rest) }
         return (ReplicaID(hash: hash, epoch: epoch), rest & 1 == 1)
     }
 
     init(from reader: inout CompactReader) throws(CompactError) {
-        let hash = try reader.fixed()
+        let hash = try reader.fixedUInt64()
         let epoch = try reader.unsigned()
         guard let epoch = UInt32(exactly: epoch) else { throw .tooLarge(what: "epoch", count: epoch) }
         self.init(hash: hash, epoch: epoch)

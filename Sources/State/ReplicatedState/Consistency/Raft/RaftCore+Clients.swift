@@ -35,7 +35,7 @@ struct RaftReads: Sendable {
 
     var retryAt: MonotonicTime? { attempts.first { $0.index == nil }?.retryAt }
 
-    mutating func begin(until retryAt: MonotonicTime, isNew: Bool) -> UInt64 {
+    mutating func beginAttempt(until retryAt: MonotonicTime, isNew: Bool) -> UInt64 {
         if isNew { next &+= 1 }
         attempts.append(Attempt(context: next, ids: waiting, retryAt: retryAt))
         waiting = []
@@ -61,7 +61,7 @@ extension RaftCore {
     }
 
     /// Stops retrying a request. It may still run.
-    package mutating func abandon(_ number: UInt64) { requests.list.removeAll { $0.number == number } }
+    package mutating func abandonRequest(_ number: UInt64) { requests.list.removeAll { $0.number == number } }
 
     func requestID(of request: RaftRequests.Request) -> RaftRequestID {
         let first = requests.list.first?.number ?? request.number
@@ -69,7 +69,7 @@ extension RaftCore {
             node: id, incarnation: hardState.incarnation, number: request.number, settled: first - 1)
     }
 
-    mutating func finish(_ number: UInt64, _ answer: [UInt8]) {
+    mutating func completeRequest(_ number: UInt64, _ answer: [UInt8]) {
         guard let offset = requests.list.firstIndex(where: { $0.number == number }) else { return }
         requests.list.remove(at: offset)
         if requests.list.isEmpty { requests.retryAt = nil }
@@ -84,7 +84,7 @@ extension RaftCore {
             let request = requests.list[offset]
             bytes += request.payload.count
             if leader == id {
-                run(requestID(of: request), request.payload)
+                executeAsLeader(requestID(of: request), request.payload)
             } else {
                 send(.request(requestID(of: request), request.payload), to: leader, after: hardStateRecord)
             }
@@ -99,10 +99,10 @@ extension RaftCore {
 
     // MARK: Requests at the leader
 
-    mutating func run(_ requestID: RaftRequestID, _ payload: [UInt8]) {
+    mutating func executeAsLeader(_ requestID: RaftRequestID, _ payload: [UInt8]) {
         guard let leaderState, leaderState.transfer == nil,
             leaderState.uncommittedBytes < Limits.raftUncommittedBytesMaximum,
-            log.members.all.contains(requestID.node)
+            log.members.allMembers.contains(requestID.node)
         else { return }
         guard leaderState.sessions.status(of: requestID) == .next || mutant == .runsTwice else { return }
         self.leaderState?.sessions.add(requestID, answer: [])
@@ -125,7 +125,7 @@ extension RaftCore {
 
     mutating func sendReads(at now: MonotonicTime) {
         if let leader, !reads.waiting.isEmpty {
-            let context = reads.begin(
+            let context = reads.beginAttempt(
                 until: now + configuration.electionTimeout, isNew: mutant != .reusesContext)
             if leader == id {
                 handle(readIndex: context, from: id)

@@ -35,12 +35,12 @@ extension RaftCore {
         let order = voters.sorted { one, other in
             let one = leaderState.peers[one]
             let other = leaderState.peers[other]
-            return (one.isAwaiting ? 1 : 0, one.nextIndex, one.matchIndex) > (
-                other.isAwaiting ? 1 : 0, other.nextIndex, other.matchIndex
+            return (one.hasWaitingClients ? 1 : 0, one.nextIndex, one.matchIndex) > (
+                other.hasWaitingClients ? 1 : 0, other.nextIndex, other.matchIndex
             )
         }
         return order.dropFirst(members.voters.count / 2).filter {
-            !leaderState.peers[$0].isAwaiting && leaderState.peers[$0].nextIndex <= log.last.index
+            !leaderState.peers[$0].hasWaitingClients && leaderState.peers[$0].nextIndex <= log.last.index
         }
     }
 }
@@ -51,5 +51,5 @@ extension RaftPeer {
     }
 
     /// Whether the follower's clients are waiting for an entry that hasn't been sent to it.
-    fileprivate var isAwaiting: Bool { max(requested, awaited) >= nextIndex }
+    fileprivate var hasWaitingClients: Bool { max(requested, awaited) >= nextIndex }
 }

@@ -62,20 +62,20 @@ extension RaftCore {
     /// Handles a new link to another replica. Messages sent on the previous link may have been lost.
     package mutating func peerConnected(_ id: RaftNodeID, at now: MonotonicTime) {
         disconnected.removeAll { $0 == id }
-        if leader == id { retry(at: now) }
+        if leader == id { retryUnanswered(at: now) }
         if let peerIndex = leaderState?.peerIndex(of: id) {
             leaderState?.peers[peerIndex].isAwaitingReply = false
             leaderState?.peers[peerIndex].isMatchInDoubt = true
             if let match = leaderState?.peers[peerIndex].matchIndex,
                 case .streaming = leaderState?.peers[peerIndex].mode
             {
-                leaderState?.peers[peerIndex].probe(from: match + 1)
+                leaderState?.peers[peerIndex].startProbing(from: match + 1)
             }
         }
     }
 
     /// Marks all unanswered requests and reads to be sent to the leader again.
-    package mutating func retry(at now: MonotonicTime) {
+    package mutating func retryUnanswered(at now: MonotonicTime) {
         requests.markUnsent()
         reads.markUnsent(at: now)
     }
@@ -101,10 +101,10 @@ extension RaftCore {
         let request = RaftMessage.RequestVote(
             last: log.last, isPreVote: isPreVote, isLeadershipTransfer: isLeadershipTransfer)
         let members = log.members
-        for other in members.all where other != id && !members.learners.contains(other) {
+        for other in members.allMembers where other != id && !members.learners.contains(other) {
             send(.requestVote(request), to: other, after: isPreVote ? 0 : written)
         }
-        if isPreVote { count(voteOf: id, at: now) } else { holdOwnVote(at: now) }
+        if isPreVote { count(voteOf: id, at: now) } else { countOwnVoteWhenDurable(at: now) }
     }
 
     mutating func handle(_ request: RaftMessage.RequestVote, from: RaftNodeID, at now: MonotonicTime) {
@@ -148,8 +148,8 @@ extension RaftCore {
         candidacy = nil
         leader = id
         var state = RaftLeaderState(first: log.last.index + 1, sessions: sessions, heartbeatAt: now)
-        for entry in uncommitted {
-            state.uncommittedBytes += entry.bytes
+        for entry in uncommittedEntries {
+            state.uncommittedBytes += entry.approximateSize
             if case .changes(let requestID, _, _) = entry.content {
                 state.sessions.add(requestID, answer: [])
             }
@@ -158,7 +158,7 @@ extension RaftCore {
         requests.markUnsent()
         reads.markUnsent(at: now)
         append(.noOp)
-        adjustPeers(at: now)
+        syncPeersWithMembership(at: now)
         emit(.becameLeader(term: hardState.currentTerm))
     }
 

@@ -22,7 +22,7 @@ extension RaftCore {
         guard next != members else { return true }
         if next.voters != members.voters, mutant != .changesAtOnce { next.outgoing = members.voters }
         append(.members(next))
-        adjustPeers(at: now)
+        syncPeersWithMembership(at: now)
         return true
     }
 
@@ -39,12 +39,14 @@ extension RaftCore {
         members.witness = witness
         members.learners.removeAll { $0 == witness }
         append(.members(members))
-        adjustPeers(at: now)
+        syncPeersWithMembership(at: now)
         return true
     }
 
     /// Delays a learner's promotion to voter until `time`, because it may leave soon.
-    package mutating func holdBack(_ id: RaftNodeID, until time: MonotonicTime) { learnersUntil[id] = time }
+    package mutating func delayPromotion(_ id: RaftNodeID, until time: MonotonicTime) {
+        learnersUntil[id] = time
+    }
 
     /// Completes a membership change once its joint configuration is committed.
     mutating func leaveJointConsensus() {
@@ -79,14 +81,14 @@ extension RaftCore {
             members.voters = [id]
             members.learners = (members.learners + [silent]).sorted()
             append(.members(members))
-            return adjustPeers(at: now)
+            return syncPeersWithMembership(at: now)
         }
         guard canChangeMembership else { return }
         if let witness, witness.heardAt + configuration.replacement <= now, change(witness: nil, at: now) {
             return
         }
         // Keep a removed member as a peer while it is reachable, until it has received the entry that removes it.
-        let all = members.all
+        let all = members.allMembers
         let index = log.membersIndex
         self.leaderState?.peers.removeAll {
             !all.contains($0.id) && ($0.matchIndex >= index || !present($0.id))
@@ -109,12 +111,12 @@ extension RaftCore {
         members.voters = (members.voters + coming).sorted()
         members.learners.removeAll { coming.contains($0) }
         append(.members(members))
-        adjustPeers(at: now)
+        syncPeersWithMembership(at: now)
     }
 
-    mutating func adjustPeers(at now: MonotonicTime) {
+    mutating func syncPeersWithMembership(at now: MonotonicTime) {
         guard let leaderState else { return }
-        let others = log.members.all.filter { $0 != id }
+        let others = log.members.allMembers.filter { $0 != id }
         let last = log.last.index
         self.leaderState?.peers = others.map { other in
             leaderState.peer(other) ?? RaftPeer(id: other, nextIndex: last, heardAt: now)

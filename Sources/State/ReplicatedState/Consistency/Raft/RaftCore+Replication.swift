@@ -69,19 +69,21 @@ extension RaftCore {
         let before = commitIndex
         while commitIndex < index, let entry = log[commitIndex + 1] {
             commitIndex += 1
-            leaderState?.uncommittedBytes -= entry.bytes
+            leaderState?.uncommittedBytes -= entry.approximateSize
             var isRepeated = false
             if case .changes(let requestID, _, let answer) = entry.content {
                 isRepeated = !sessions.add(requestID, answer: answer) && mutant != .runsTwice
                 emit(.committed(index: commitIndex, entry, isRepeated: isRepeated))
                 if requestID.node == id, requestID.incarnation == hardState.incarnation {
-                    finish(requestID.number, answer)
+                    completeRequest(requestID.number, answer)
                 }
                 if let peerIndex = leaderState?.peerIndex(of: requestID.node) {
                     leaderState?.peers[peerIndex].awaited = commitIndex
                 }
             } else {
-                if case .members(let members) = entry.content, !members.isJoint { sessions.keep(members.all) }
+                if case .members(let members) = entry.content, !members.isJoint {
+                    sessions.retainSessions(members.allMembers)
+                }
                 emit(.committed(index: commitIndex, entry, isRepeated: false))
             }
         }
@@ -98,7 +100,7 @@ extension RaftCore {
     mutating func append(_ content: RaftEntry.Content) {
         let entry = RaftEntry(term: hardState.currentTerm, content)
         log.append(entry)
-        leaderState?.uncommittedBytes += entry.bytes
+        leaderState?.uncommittedBytes += entry.approximateSize
         persist(.entry(index: log.last.index, entry))
     }
 
@@ -113,25 +115,25 @@ extension RaftCore {
             guard index <= log.last.index else { return emit(.fault("\(from) has entries of the future")) }
             let isMet = index + 1 >= peer.nextIndex
             if index >= peer.matchIndex { peer.isMatchInDoubt = false }
-            peer.reached(index)
+            peer.advanceMatchIndex(index)
             switch peer.mode {
             case .streaming: break
             case .probing: if isMet { peer.mode = .streaming }
             case .sendingSnapshot:
                 if log.term(at: peer.matchIndex) != nil, peer.matchIndex > 0 {
-                    peer.probe(from: peer.matchIndex + 1)
+                    peer.startProbing(from: peer.matchIndex + 1)
                 }
             }
         case .differs(let previous, let matchHint) where previous <= peer.matchIndex && peer.isMatchInDoubt:
             peer.isMatchInDoubt = false
             peer.matchIndex = 0
             peer.sentCommitIndex = 0
-            peer.probe(from: min(previous, log.matchHint(matchHint).index + 1))
+            peer.startProbing(from: min(previous, log.matchHint(matchHint).index + 1))
         case .differs(let previous, let matchHint):
             guard previous > peer.matchIndex else { break }
             if case .sendingSnapshot = peer.mode { break }
             if case .probing = peer.mode, previous + 1 != peer.nextIndex { break }
-            peer.probe(from: min(previous, log.matchHint(matchHint).index + 1))
+            peer.startProbing(from: min(previous, log.matchHint(matchHint).index + 1))
         }
         leaderState?.peers[peerIndex] = peer
         updateCommitIndex(at: now)
@@ -175,7 +177,7 @@ extension RaftCore {
     mutating func replicate(at now: MonotonicTime) {
         let deferred = deferPeers(at: now)
         for peerIndex in leaderState?.peers.indices ?? 0..<0 {
-            if !deferred.contains(peerIndex) { stream(to: peerIndex) }
+            if !deferred.contains(peerIndex) { streamEntries(to: peerIndex) }
             guard let leaderState else { return }
             let peer = leaderState.peers[peerIndex]
             if peer.sentRound < leaderState.round {
@@ -235,7 +237,7 @@ extension RaftCore {
     }
 
     /// Sends entries up to the limit of bytes in flight.
-    private mutating func stream(to peerIndex: Int) {
+    private mutating func streamEntries(to peerIndex: Int) {
         while let peer = leaderState?.peers[peerIndex], !congested.contains(peer.id) {
             if peer.id == log.members.witness {
                 guard log.members.isWitnessCounted, peer.nextIndex <= durableIndex else { return }
@@ -264,7 +266,7 @@ extension RaftCore {
         var peer = leaderState.peers[peerIndex]
         let entries = log.entries(from: previous.index + 1, bytes: configuration.batchBytes)
         let last = previous.index + UInt64(entries.count)
-        let bytes = entries.reduce(0) { $0 + $1.bytes }
+        let bytes = entries.reduce(0) { $0 + $1.approximateSize }
         if case .probing = peer.mode {
             peer.isAwaitingReply = true
             peer.probeBytes = bytes

@@ -69,7 +69,7 @@ extension RaftCore {
     /// Compacts the log, given that the caller has saved a snapshot of all entries up to `index`.
     package mutating func compact(through index: UInt64, keepsEntries: Bool = true) {
         var index = min(index, commitIndex)
-        let largest = log.start(ofLast: configuration.bytesKept, through: index)
+        let largest = log.startIndex(ofLast: configuration.bytesKept, through: index)
         if keepsEntries { index = max(index - min(index, configuration.entriesKept), largest) }
         if let snapshot = leaderState?.snapshot { index = min(index, snapshot.id.lastIncluded.index) }
         log.compact(through: index)
@@ -87,7 +87,7 @@ extension RaftCore {
             lastIncluded: RaftPosition(index: index, term: log.term(at: index) ?? 0),
             members: log.members(at: index),
             sessions: sessions, state: state)
-        if mutant != .savesCommitted { persistentState.entries = uncommitted }
+        if mutant != .savesCommitted { persistentState.entries = uncommittedEntries }
         return persistentState
     }
 
@@ -106,11 +106,11 @@ extension RaftCore {
             incomingSnapshot?.bytes += chunk.bytes
         }
         let offset = UInt64(incomingSnapshot?.bytes.count ?? 0)
-        if offset == chunk.snapshot.bytes { complete() }
+        if offset == chunk.snapshot.bytes { verifyReceivedSnapshot() }
         send(.installSnapshotReply(chunk.snapshot, offset: offset), to: from, after: hardStateRecord)
     }
 
-    private mutating func complete() {
+    private mutating func verifyReceivedSnapshot() {
         guard let (id, bytes) = incomingSnapshot else { return }
         incomingSnapshot = nil
         guard CRC32C.checksum(bytes) == id.checksum, let snapshot = try? RaftSnapshot(encoded: bytes),
@@ -122,7 +122,7 @@ extension RaftCore {
     }
 
     /// Finishes installing a snapshot, after the caller has written it to disk and loaded its state.
-    package mutating func installed(at now: MonotonicTime) {
+    package mutating func finishSnapshotInstall(at now: MonotonicTime) {
         guard let snapshot = installing else { return }
         installing = nil
         if mutant != .keepsConflict || log.last.index <= snapshot.lastIncluded.index {
@@ -133,7 +133,9 @@ extension RaftCore {
         sessions = snapshot.sessions
         for request in requests.list {
             let requestID = requestID(of: request)
-            if case .answered(let answer) = sessions.status(of: requestID) { finish(request.number, answer) }
+            if case .answered(let answer) = sessions.status(of: requestID) {
+                completeRequest(request.number, answer)
+            }
         }
         releaseReads()
         if let leader { acknowledge(commitIndex, 0, to: leader) }

@@ -64,15 +64,15 @@ package struct RaftCore: Sendable {
     /// The index of the last entry on disk. `storing` lists the records of the entries that aren't durable yet.
     private(set) var durableIndex: UInt64
     private var storing: [(record: UInt64, index: UInt64)] = []
-    private var held: [Held] = []
+    private var held: [AwaitingDurability] = []
     private var effects: [RaftEffect] = []
     private var randomState: UInt64
 
-    private enum Held {
+    private enum AwaitingDurability {
         case message(after: UInt64, to: RaftNodeID, RaftMessage)
         case ownVote(after: UInt64, term: UInt64)
 
-        var after: UInt64 {
+        var requiredRecord: UInt64 {
             switch self {
             case .message(let after, _, _), .ownVote(let after, _): after
             }
@@ -104,7 +104,7 @@ package struct RaftCore: Sendable {
         electionDeadline = now
         requests = RaftRequests()
         reads = RaftReads(next: randomState)
-        if let members, log.last.index == 0, log.members.all.isEmpty {
+        if let members, log.last.index == 0, log.members.allMembers.isEmpty {
             log = RaftLog(base: RaftPosition(), members: members)
             hardState.group = group
             persist(.begin(RaftPosition(), members))
@@ -122,13 +122,13 @@ package struct RaftCore: Sendable {
     package var isLeader: Bool { leaderState != nil }
     /// Whether this leader is transferring the leadership to another replica.
     package var isTransferringLeadership: Bool { leaderState?.transfer != nil }
-    package var last: RaftPosition { log.last }
+    package var lastPosition: RaftPosition { log.last }
     package var members: RaftMembership { log.members }
     /// Returns all entries after `index` that are still in the log.
     package func entries(after index: UInt64) -> [RaftEntry] {
         log.entries(from: max(index, log.base.index) + 1, bytes: .max)
     }
-    var uncommitted: [RaftEntry] { entries(after: commitIndex) }
+    var uncommittedEntries: [RaftEntry] { entries(after: commitIndex) }
     package func term(at index: UInt64) -> UInt64? { log.term(at: index) }
     package func entry(at index: UInt64) -> RaftEntry? { log[index] }
 
@@ -169,15 +169,15 @@ package struct RaftCore: Sendable {
         durableIndex = position.index
     }
 
-    package mutating func persisted(through record: UInt64, at now: MonotonicTime) {
+    package mutating func handlePersisted(through record: UInt64, at now: MonotonicTime) {
         durable = max(durable, record)
         let kept = storing.firstIndex { $0.record > record } ?? storing.count
         if kept > 0 {
             durableIndex = storing[kept - 1].index
             storing.removeFirst(kept)
         }
-        let due = held.filter { $0.after <= durable }
-        held.removeAll { $0.after <= durable }
+        let due = held.filter { $0.requiredRecord <= durable }
+        held.removeAll { $0.requiredRecord <= durable }
         for held in due {
             switch held {
             case .message(_, let to, let message): emit(.send(to: to, message))
@@ -199,7 +199,7 @@ package struct RaftCore: Sendable {
         }
     }
 
-    mutating func holdOwnVote(at now: MonotonicTime) {
+    mutating func countOwnVoteWhenDurable(at now: MonotonicTime) {
         guard written > durable else { return count(voteOf: id, at: now) }
         held.append(.ownVote(after: written, term: hardState.currentTerm))
     }
@@ -220,7 +220,7 @@ package struct RaftCore: Sendable {
         switch message.body {
         case .readIndex(let context): handle(readIndex: context, from: from)
         case .readIndexReply(let context, let index): handle(read: context, index: index)
-        case .request(let requestID, let payload): run(requestID, payload)
+        case .request(let requestID, let payload): executeAsLeader(requestID, payload)
         case .requestVote, .appendEntries, .committed, .installSnapshot, .timeoutNow:
             guard isCurrent else { return send(.term, to: from, after: hardStateRecord) }
             handleInCurrentTerm(message.body, from: from, at: now)

@@ -35,7 +35,7 @@ struct RaftPeer: Sendable {
     /// The index of the last entry that was proposed for a client of this follower.
     var requested: UInt64 = 0
 
-    mutating func reached(_ index: UInt64) {
+    mutating func advanceMatchIndex(_ index: UInt64) {
         guard index > matchIndex else { return }
         matchIndex = index
         nextIndex = max(nextIndex, index + 1)
@@ -45,7 +45,7 @@ struct RaftPeer: Sendable {
         inFlight.removeFirst(count)
     }
 
-    mutating func probe(from index: UInt64) {
+    mutating func startProbing(from index: UInt64) {
         mode = .probing
         nextIndex = max(matchIndex + 1, index)
         inFlight = []
@@ -60,7 +60,9 @@ struct RaftPeer: Sendable {
         isAwaitingReply = isAwaitingReply && probeBytes > Limits.raftBytesPerHeartbeat
         probeBytes -= min(probeBytes, Limits.raftBytesPerHeartbeat)
         if !inFlight.isEmpty { idleHeartbeats += 1 }
-        if idleHeartbeats > 3 + inFlightBytes / Limits.raftBytesPerHeartbeat { probe(from: matchIndex + 1) }
+        if idleHeartbeats > 3 + inFlightBytes / Limits.raftBytesPerHeartbeat {
+            startProbing(from: matchIndex + 1)
+        }
     }
 }
 

@@ -40,16 +40,18 @@ struct RaftLog {
 
     mutating func append(_ entry: RaftEntry) {
         entries.append(entry)
-        byteCount += RaftLog.weight(of: entry)
+        byteCount += RaftLog.estimatedMemorySize(of: entry)
         if case .members(let members) = entry.content { memberships.append((last.index, members)) }
     }
 
-    private static func weight(of entry: RaftEntry) -> Int { entry.bytes + 160 }
+    private static func estimatedMemorySize(of entry: RaftEntry) -> Int { entry.approximateSize + 160 }
 
     /// Removes the entry at `index` and all later entries.
     mutating func truncate(from index: UInt64) {
         guard index > base.index, index <= last.index else { return }
-        for entry in entries.suffix(Int(last.index - index + 1)) { byteCount -= RaftLog.weight(of: entry) }
+        for entry in entries.suffix(Int(last.index - index + 1)) {
+            byteCount -= RaftLog.estimatedMemorySize(of: entry)
+        }
         entries.removeLast(Int(last.index - index + 1))
         while memberships.count > 1, memberships[memberships.count - 1].index >= index {
             memberships.removeLast()
@@ -60,7 +62,9 @@ struct RaftLog {
     mutating func compact(through index: UInt64) {
         guard index > base.index, let term = term(at: index) else { return }
         let members = members(at: index)
-        for entry in entries.prefix(Int(index - base.index)) { byteCount -= RaftLog.weight(of: entry) }
+        for entry in entries.prefix(Int(index - base.index)) {
+            byteCount -= RaftLog.estimatedMemorySize(of: entry)
+        }
         entries.removeFirst(Int(index - base.index))
         base = RaftPosition(index: index, term: term)
         memberships = [(index, members)] + memberships.filter { $0.index > index }
@@ -74,11 +78,11 @@ struct RaftLog {
     }
 
     /// The index before the longest run of entries that ends at `index` and fits in `bytes`.
-    func start(ofLast bytes: Int, through index: UInt64) -> UInt64 {
+    func startIndex(ofLast bytes: Int, through index: UInt64) -> UInt64 {
         var (start, left) = (min(index, last.index), bytes)
-        while let entry = self[start], entry.bytes <= left {
+        while let entry = self[start], entry.approximateSize <= left {
             start = start - 1
-            left = left - entry.bytes
+            left = left - entry.approximateSize
         }
         return start
     }
@@ -89,8 +93,8 @@ struct RaftLog {
         let start = Int(index - base.index - 1)
         var end = start
         var sum = 0
-        while end < entries.count, end == start || sum + entries[end].bytes <= bytes {
-            sum += entries[end].bytes
+        while end < entries.count, end == start || sum + entries[end].approximateSize <= bytes {
+            sum += entries[end].approximateSize
             end += 1
         }
         return Array(entries[start..<end])

@@ -38,7 +38,7 @@ package struct RaftMembership: Hashable, Sendable {
     func isVoter(_ id: RaftNodeID) -> Bool { voters.contains(id) || outgoing.contains(id) }
 
     /// All members, sorted and without duplicates.
-    package var all: [RaftNodeID] {
+    package var allMembers: [RaftNodeID] {
         var all: [RaftNodeID] = []
         for id in (voters + outgoing + learners + (witness.map { [$0] } ?? [])).sorted() where all.last != id
         {
@@ -50,18 +50,19 @@ package struct RaftMembership: Hashable, Sendable {
     /// Returns the highest value reached by an election quorum: enough members to elect a leader or keep it in office.
     func electionQuorumValue(_ value: (RaftNodeID) -> UInt64) -> UInt64 {
         let electors = voters + (witness.map { [$0] } ?? [])
-        let agreed = RaftMembership.reached(by: electors.count / 2 + 1, of: electors.map(value))
+        let agreed = RaftMembership.highestValueReached(by: electors.count / 2 + 1, of: electors.map(value))
         guard isJoint else { return agreed }
-        return min(agreed, RaftMembership.reached(by: outgoing.count / 2 + 1, of: outgoing.map(value)))
+        return min(
+            agreed, RaftMembership.highestValueReached(by: outgoing.count / 2 + 1, of: outgoing.map(value)))
     }
 
     /// Returns the highest value reached by a commit quorum.
     func commitQuorumValue(_ value: (RaftNodeID) -> UInt64) -> UInt64 {
         guard witness != nil, !isWitnessCounted else { return electionQuorumValue(value) }
-        return RaftMembership.reached(by: (voters.count + 1) / 2 + 1, of: voters.map(value))
+        return RaftMembership.highestValueReached(by: (voters.count + 1) / 2 + 1, of: voters.map(value))
     }
 
-    private static func reached(by count: Int, of values: [UInt64]) -> UInt64 {
+    private static func highestValueReached(by count: Int, of values: [UInt64]) -> UInt64 {
         guard values.count >= count else { return 0 }
         return values.sorted(by: >)[count - 1]
     }

@@ -48,9 +48,9 @@ extension RaftMessage {
             for entry in append.entries { entry.encode(into: &out) }
         case .appendEntriesReply(let reply): reply.encode(into: &out)
         case .committed(let index): out.unsigned(index)
-        case .readIndex(let context): out.fixed(context)
+        case .readIndex(let context): out.fixedUInt64(context)
         case .readIndexReply(let context, let index):
-            out.fixed(context)
+            out.fixedUInt64(context)
             out.unsigned(index)
         case .request(let requestID, let payload):
             requestID.encode(into: &out)
@@ -77,21 +77,21 @@ extension RaftMessage {
         let code = try reader.byte()
         guard let kind = Kind(rawValue: code) else { throw .unknown(what: "message", value: UInt64(code)) }
         term = try reader.unsigned()
-        body = try RaftMessage.body(kind, &reader)
-        try reader.finish()
+        body = try RaftMessage.decodeBody(kind, &reader)
+        try reader.requireEnd()
     }
 
-    private static func body(_ kind: Kind, _ reader: inout CompactReader) throws(CompactError) -> Body {
+    private static func decodeBody(_ kind: Kind, _ reader: inout CompactReader) throws(CompactError) -> Body {
         switch kind {
         case .term: return .term
         case .timeoutNow: return .timeoutNow
         case .requestVote:
             let last = try RaftPosition(from: &reader)
-            let flags = try reader.flags(2)
+            let flags = try reader.readFlags(2)
             return .requestVote(
                 RequestVote(last: last, isPreVote: flags & 1 != 0, isLeadershipTransfer: flags & 2 != 0))
         case .requestVoteReply:
-            let flags = try reader.flags(2)
+            let flags = try reader.readFlags(2)
             return .requestVoteReply(RequestVoteReply(isPreVote: flags & 1 != 0, isGranted: flags & 2 != 0))
         case .appendEntries:
             let previous = try RaftPosition(from: &reader)
@@ -102,15 +102,17 @@ extension RaftMessage {
             return .appendEntries(
                 AppendEntries(previous: previous, leaderCommit: commit, round: round, entries: entries))
         case .appendEntriesReply: return .appendEntriesReply(try AppendEntriesReply(from: &reader))
-        case .committed: return .committed(try reader.index())
-        case .readIndex: return .readIndex(try reader.fixed())
-        case .readIndexReply: return .readIndexReply(try reader.fixed(), index: try reader.index())
-        case .request: return .request(try RaftRequestID(from: &reader), try reader.take(reader.remaining))
+        case .committed: return .committed(try reader.readLogIndex())
+        case .readIndex: return .readIndex(try reader.fixedUInt64())
+        case .readIndexReply:
+            return .readIndexReply(try reader.fixedUInt64(), index: try reader.readLogIndex())
+        case .request:
+            return .request(try RaftRequestID(from: &reader), try reader.readBytes(reader.remaining))
         case .installSnapshot:
             let snapshot = try RaftSnapshotID(from: &reader)
             let offset = try reader.unsigned()
             let round = try reader.unsigned()
-            let bytes = try reader.take(reader.remaining)
+            let bytes = try reader.readBytes(reader.remaining)
             guard offset <= snapshot.bytes, UInt64(bytes.count) <= snapshot.bytes - offset else {
                 throw .tooLarge(what: "piece", count: offset)
             }
@@ -138,24 +140,25 @@ extension RaftMessage.AppendEntriesReply {
 
     fileprivate init(from reader: inout CompactReader) throws(CompactError) {
         round = try reader.unsigned()
-        if try reader.flags(1) == 0 {
-            outcome = .matches(try reader.index())
+        if try reader.readFlags(1) == 0 {
+            outcome = .matches(try reader.readLogIndex())
         } else {
-            outcome = .differs(previous: try reader.index(), matchHint: try RaftPosition(from: &reader))
+            outcome = .differs(
+                previous: try reader.readLogIndex(), matchHint: try RaftPosition(from: &reader))
         }
     }
 }
 
 extension CompactReader {
     /// Reads a byte of flags, and throws if any bit other than the lowest `count` is set.
-    mutating func flags(_ count: UInt8) throws(CompactError) -> UInt8 {
+    mutating func readFlags(_ count: UInt8) throws(CompactError) -> UInt8 {
         let flags = try byte()
         guard flags >> count == 0 else { throw .unknown(what: "flags", value: UInt64(flags)) }
         return flags
     }
 
     /// Reads a log index. Values above 2^60 are rejected, so that arithmetic on indices can't overflow.
-    mutating func index() throws(CompactError) -> UInt64 {
+    mutating func readLogIndex() throws(CompactError) -> UInt64 {
         let index = try unsigned()
         guard index <= 1 << 60 else { throw .tooLarge(what: "index", count: index) }
         return index
@@ -169,25 +172,25 @@ extension RaftPosition {
     }
 
     init(from reader: inout CompactReader) throws(CompactError) {
-        self.init(index: try reader.index(), term: try reader.unsigned())
+        self.init(index: try reader.readLogIndex(), term: try reader.unsigned())
     }
 }
 
 extension RaftNodeID {
-    init(from reader: inout CompactReader) throws(CompactError) { self.init(try reader.fixed()) }
+    init(from reader: inout CompactReader) throws(CompactError) { self.init(try reader.fixedUInt64()) }
 }
 
 extension RaftRequestID {
     func encode(into out: inout CompactWriter) {
-        out.fixed(node.number)
+        out.fixedUInt64(node.number)
         for number in [incarnation, number, settled] { out.unsigned(number) }
     }
 
     init(from reader: inout CompactReader) throws(CompactError) {
         self.init(
             node: try RaftNodeID(from: &reader), incarnation: try reader.unsigned(),
-            number: try reader.index(),
-            settled: try reader.index())
+            number: try reader.readLogIndex(),
+            settled: try reader.readLogIndex())
         guard number > settled else { throw .notCanonical(at: reader.offset) }
     }
 }
@@ -215,7 +218,7 @@ extension RaftMembership {
     func encode(into out: inout CompactWriter) {
         for list in [voters, outgoing, learners, witness.map { [$0] } ?? []] {
             out.unsigned(UInt64(list.count))
-            for id in list { out.fixed(id.number) }
+            for id in list { out.fixedUInt64(id.number) }
         }
     }
 
@@ -261,8 +264,9 @@ extension RaftEntry {
         case 1: content = .members(try RaftMembership(from: &reader))
         case 2:
             let requestID = try RaftRequestID(from: &reader)
-            let changes = try reader.take(try reader.count(of: "bytes"))
-            content = .changes(requestID, changes, answer: try reader.take(try reader.count(of: "bytes")))
+            let changes = try reader.readBytes(try reader.count(of: "bytes"))
+            content = .changes(
+                requestID, changes, answer: try reader.readBytes(try reader.count(of: "bytes")))
         default: throw .unknown(what: "entry", value: UInt64(kind))
         }
     }

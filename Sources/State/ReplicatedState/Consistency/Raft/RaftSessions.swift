@@ -15,7 +15,7 @@ struct RaftSessions: Hashable {
         var settled: UInt64
         var answers: [[UInt8]]
 
-        var last: UInt64 { settled + UInt64(answers.count) }
+        var lastRequestNumber: UInt64 { settled + UInt64(answers.count) }
     }
 
     enum Status: Equatable {
@@ -38,14 +38,14 @@ struct RaftSessions: Hashable {
         guard row.incarnation == requestID.incarnation, requestID.number > row.settled else {
             return .dropped
         }
-        if requestID.number <= row.last {
+        if requestID.number <= row.lastRequestNumber {
             return .answered(row.answers[Int(requestID.number - row.settled - 1)])
         }
-        return requestID.number == max(row.last, requestID.settled) + 1 ? .next : .dropped
+        return requestID.number == max(row.lastRequestNumber, requestID.settled) + 1 ? .next : .dropped
     }
 
     /// Removes the sessions of all replicas except `nodes`. A replica that has left never returns under the same ID.
-    mutating func keep(_ nodes: [RaftNodeID]) { rows.removeAll { !nodes.contains($0.node) } }
+    mutating func retainSessions(_ nodes: [RaftNodeID]) { rows.removeAll { !nodes.contains($0.node) } }
 
     /// Records a request and its answer. Returns false if the request isn't the next in sequence, for example because it has
     /// already run.

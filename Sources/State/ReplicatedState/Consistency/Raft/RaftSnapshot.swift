@@ -32,7 +32,7 @@ package struct RaftSnapshot: Hashable, Sendable {
         members.encode(into: &out)
         out.unsigned(UInt64(sessions.rows.count))
         for row in sessions.rows {
-            out.fixed(row.node.number)
+            out.fixedUInt64(row.node.number)
             for number in [row.incarnation, row.settled, UInt64(row.answers.count)] { out.unsigned(number) }
             for answer in row.answers {
                 out.unsigned(UInt64(answer.count))
@@ -56,15 +56,15 @@ package struct RaftSnapshot: Hashable, Sendable {
                 throw .notCanonical(at: reader.offset)
             }
             let incarnation = try reader.unsigned()
-            let settled = try reader.index()
+            let settled = try reader.readLogIndex()
             var answers: [[UInt8]] = []
             for _ in 0..<(try reader.count(of: "answers")) {
-                answers.append(try reader.take(try reader.count(of: "bytes")))
+                answers.append(try reader.readBytes(try reader.count(of: "bytes")))
             }
             sessions.rows.append(
                 .init(node: node, incarnation: incarnation, settled: settled, answers: answers))
         }
-        state = try reader.take(reader.remaining)
+        state = try reader.readBytes(reader.remaining)
     }
 }
 
@@ -101,12 +101,12 @@ package enum RaftRecord: Hashable, Sendable {
     init(type: UInt8, _ bytes: [UInt8]) throws(CompactError) {
         var reader = CompactReader(bytes)
         switch type {
-        case 1: self = .entry(index: try reader.index(), try RaftEntry(from: &reader))
+        case 1: self = .entry(index: try reader.readLogIndex(), try RaftEntry(from: &reader))
         case 2: self = .hardState(try HardState(from: &reader))
         case 3: self = .begin(try RaftPosition(from: &reader), try RaftMembership(from: &reader))
         default: throw .unknown(what: "record", value: UInt64(type))
         }
-        try reader.finish()
+        try reader.requireEnd()
     }
 }
 
@@ -114,16 +114,16 @@ extension HardState {
     func encode(into out: inout CompactWriter) {
         out.unsigned(currentTerm)
         out.unsigned(incarnation)
-        out.fixed(group)
+        out.fixedUInt64(group)
         out.byte(votedFor == nil ? 0 : 1)
-        if let votedFor { out.fixed(votedFor.number) }
+        if let votedFor { out.fixedUInt64(votedFor.number) }
     }
 
     init(from reader: inout CompactReader) throws(CompactError) {
         currentTerm = try reader.unsigned()
         incarnation = try reader.unsigned()
-        group = try reader.fixed()
-        votedFor = try reader.flags(1) == 1 ? try RaftNodeID(from: &reader) : nil
+        group = try reader.fixedUInt64()
+        votedFor = try reader.readFlags(1) == 1 ? try RaftNodeID(from: &reader) : nil
     }
 }
 
@@ -148,7 +148,7 @@ package struct PersistentState: Hashable, Sendable {
     init(encoded bytes: [UInt8]) throws(CompactError) {
         var reader = CompactReader(bytes)
         hardState = try HardState(from: &reader)
-        snapshot = try RaftSnapshot(encoded: try reader.take(try reader.count(of: "bytes")))
+        snapshot = try RaftSnapshot(encoded: try reader.readBytes(try reader.count(of: "bytes")))
         while reader.remaining > 0 { entries.append(try RaftEntry(from: &reader)) }
     }
 
@@ -162,7 +162,7 @@ package struct PersistentState: Hashable, Sendable {
     }
 
     /// Replays the next record of the log file. Returns false if entries are missing before it.
-    mutating func add(_ record: RaftRecord) -> Bool {
+    mutating func replay(_ record: RaftRecord) -> Bool {
         switch record {
         case .hardState(let hardState): self.hardState = hardState
         case .begin(let position, let members):

@@ -17,7 +17,7 @@ package struct RaftStorage: Sendable {
         case perform(DiskJob)
         /// The log was opened and replayed. `records` is the number of its last record.
         case opened(PersistentState, records: UInt64)
-        case refused(StateLogRefusal)
+        case refused(StateLogError)
         /// The log is readable, but has a gap between its entries.
         case gapped
         case persisted(through: UInt64)
@@ -32,7 +32,7 @@ package struct RaftStorage: Sendable {
         case crash(String)
     }
 
-    private enum Purpose {
+    private enum SnapshotPurpose {
         case own(through: UInt64)
         case install
     }
@@ -42,7 +42,7 @@ package struct RaftStorage: Sendable {
     private var persistentState = PersistentState()
     private var stream: [UInt8] = []
     private var isGapped = false
-    private var purpose: Purpose?
+    private var purpose: SnapshotPurpose?
     private var written = 0
     /// A snapshot from the leader that isn't on disk yet.
     private var awaiting: RaftSnapshot?
@@ -57,7 +57,7 @@ package struct RaftStorage: Sendable {
     package var nextDeadline: MonotonicTime? { log.nextDeadline }
 
     package mutating func open(_ effects: inout [Effect]) {
-        with(&effects) { log, out in log.open(effects: &out) }
+        withLog(&effects) { log, out in log.open(effects: &out) }
     }
 
     /// Appends a record however slow the disk is, because `RaftCore` has already applied it. Backpressure applies to incoming
@@ -78,19 +78,19 @@ package struct RaftStorage: Sendable {
             persistentState.snapshot = awaiting
             write(persistentState, .install)
         }
-        with(&effects) { log, out in log.flush(at: now, effects: &out) }
+        withLog(&effects) { log, out in log.flush(at: now, effects: &out) }
     }
 
     package mutating func handle(_ outcome: DiskOutcome, at now: MonotonicTime, _ effects: inout [Effect]) {
-        with(&effects) { log, out in log.handle(outcome, at: now, effects: &out) }
+        withLog(&effects) { log, out in log.handle(outcome, at: now, effects: &out) }
     }
 
     package mutating func handleDeadline(at now: MonotonicTime, _ effects: inout [Effect]) {
-        with(&effects) { log, out in log.handleDeadline(at: now, effects: &out) }
+        withLog(&effects) { log, out in log.handleDeadline(at: now, effects: &out) }
     }
 
     package mutating func close(at now: MonotonicTime, _ effects: inout [Effect]) {
-        with(&effects) { log, out in log.close(at: now, effects: &out) }
+        withLog(&effects) { log, out in log.close(at: now, effects: &out) }
     }
 
     // MARK: Snapshots
@@ -104,14 +104,14 @@ package struct RaftStorage: Sendable {
     /// Replaces everything on disk except the hard state with `snapshot`. The `installed` effect reports completion.
     package mutating func install(_ snapshot: RaftSnapshot) { awaiting = snapshot }
 
-    private mutating func write(_ persistentState: PersistentState, _ purpose: Purpose) {
+    private mutating func write(_ persistentState: PersistentState, _ purpose: SnapshotPurpose) {
         self.purpose = purpose
         stream = persistentState.encoded()
         written = 0
-        fill()
+        writeSnapshotChunks()
     }
 
-    private mutating func fill() {
+    private mutating func writeSnapshotChunks() {
         guard purpose != nil, written < stream.count else { return }
         while written < stream.count {
             let end = min(stream.count, written + Limits.stateChunkBytesMaximum)
@@ -125,15 +125,15 @@ package struct RaftStorage: Sendable {
 
     // MARK: Handling the effects of the state log
 
-    private mutating func with(
+    private mutating func withLog(
         _ effects: inout [Effect], _ input: (inout StateLog, inout [StateLogEffect]) -> Void
     ) {
         var given: [StateLogEffect] = []
         input(&log, &given)
-        for effect in given { carryOut(effect, &effects) }
+        for effect in given { handleLogEffect(effect, &effects) }
     }
 
-    private mutating func carryOut(_ effect: StateLogEffect, _ effects: inout [Effect]) {
+    private mutating func handleLogEffect(_ effect: StateLogEffect, _ effects: inout [Effect]) {
         switch effect {
         case .perform(let job): effects.append(.perform(job))
         case .chunk(let bytes): stream += bytes
@@ -150,7 +150,7 @@ package struct RaftStorage: Sendable {
         case .refused(let refusal): effects.append(.refused(refusal))
         case .durable(let through): effects.append(.persisted(through: through))
         case .snapshotWanted: effects.append(.saveWanted)
-        case .snapshotRoom: fill()
+        case .snapshotRoom: writeSnapshotChunks()
         case .snapshotDone:
             if case .own(let index) = purpose {
                 effects.append(.saved(through: index))
@@ -185,7 +185,7 @@ package struct RaftStorage: Sendable {
         readSnapshot()
         guard !isGapped, let record = try? RaftRecord(type: type, payload),
             (mutant == .recoversByTerm && persistentState.hasLaterTerm(than: record))
-                || persistentState.add(record)
+                || persistentState.replay(record)
         else {
             isGapped = true
             return

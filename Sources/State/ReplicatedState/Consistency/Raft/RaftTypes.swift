@@ -60,7 +60,7 @@ package struct RaftEntry: Hashable, Sendable {
     }
 
     /// The entry's approximate size in bytes.
-    var bytes: Int {
+    var approximateSize: Int {
         switch content {
         case .noOp: 32
         case .members: 256

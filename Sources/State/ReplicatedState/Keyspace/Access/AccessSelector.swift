@@ -40,7 +40,7 @@ struct AccessSelector {
         return members
     }()
 
-    private static let keySpecs = CommandTable.standard.numbered.map { KeySpec.all($0.specs) }
+    private static let keySpecs = CommandTable.standard.numbered.map { KeySpec.parseAll($0.specs) }
 
     private var hasAllKeys: Bool { keys.contains { $0.pattern == "*" && $0.reads && $0.writes } }
     private var hasAllChannels: Bool { channels == ["*"] }
@@ -67,7 +67,7 @@ struct AccessSelector {
         case (_, "~"), (_, "%"): try addKeys(rule.bytes[...])
         case (_, "&"):
             guard !hasAllChannels else { throw .after("channels") }
-            guard rest.isAccessName else { throw .syntax }
+            guard rest.isValidACLWord else { throw .syntax }
             if !channels.contains(rest) { channels.append(rest) }
         case (let text, "+"), (let text, "-"): try addCommands(text)
         default: throw .syntax
@@ -79,7 +79,7 @@ struct AccessSelector {
         guard let tilde = rule.firstIndex(of: UInt8(ascii: "~")) else { throw .syntax }
         let letters = tilde == 0 ? "rw" : ByteString(Array(rule[1..<tilde])).lowercased.text
         let pattern = ByteString(Array(rule[(tilde + 1)...]))
-        guard !letters.isEmpty, letters.allSatisfy({ $0 == "r" || $0 == "w" }), pattern.isAccessName else {
+        guard !letters.isEmpty, letters.allSatisfy({ $0 == "r" || $0 == "w" }), pattern.isValidACLWord else {
             throw .syntax
         }
         let index = keys.firstIndex { $0.pattern == pattern } ?? keys.count
@@ -95,10 +95,10 @@ struct AccessSelector {
         let kept = commandRules.filter { $0.dropFirst() != name && !$0.dropFirst().hasPrefix(name + "|") }
         if name != "@all", kept.count < commandRules.count {
             commandRules = kept
-            for earlier in kept { _ = try follow(earlier) }
+            for earlier in kept { _ = try applyCommandRule(earlier) }
         }
         let before = (allowed, firstArguments)
-        let mayMatter = try follow(rule)
+        let mayMatter = try applyCommandRule(rule)
         if name == "@all" {
             commandRules = [rule]
         } else if mayMatter || before != (allowed, firstArguments) {
@@ -109,21 +109,21 @@ struct AccessSelector {
     /// Applies one command rule to `allowed` and `firstArguments`.
     ///
     /// - Returns: Whether the rule may take effect in a later release, even if it changes nothing in this one.
-    private mutating func follow(_ rule: String) throws(AccessRuleError) -> Bool {
+    private mutating func applyCommandRule(_ rule: String) throws(AccessRuleError) -> Bool {
         let allows = rule.hasPrefix("+")
         let name = String(rule.dropFirst())
         let table = CommandTable.standard
         if name == "@all" {
-            set(table.numbered, allows)
+            setAllowed(table.numbered, allows)
             return false
         }
         if name.hasPrefix("@") {
             guard let members = AccessSelector.members[String(name.dropFirst())] else { throw .unknown }
-            set(members, allows)
+            setAllowed(members, allows)
             return commandRules[0].hasPrefix("+") != allows
         }
         if let command = table.named(ByteString(name)) {
-            set([command] + command.subcommands, allows)
+            setAllowed([command] + command.subcommands, allows)
             return false
         }
         // Accept redis-server commands that aren't implemented here, so that rules written for redis-server still load.
@@ -133,12 +133,12 @@ struct AccessSelector {
         else { throw .unknown }
         if command.name.contains("|") { throw .firstOfSubcommand }
         let argument = ByteString(name[bar...].dropFirst())
-        guard argument.count > 0, argument.isAccessName else { throw .syntax }
+        guard argument.count > 0, argument.isValidACLWord else { throw .syntax }
         if !allowed[command.number] { firstArguments[command.number, default: []].append(argument) }
         return false
     }
 
-    private mutating func set(_ commands: [RedisCommand], _ allows: Bool) {
+    private mutating func setAllowed(_ commands: [RedisCommand], _ allows: Bool) {
         for command in commands {
             allowed[command.number] = allows
             firstArguments[command.number] = nil
@@ -159,7 +159,7 @@ struct AccessSelector {
 
     private func keyDenial(of command: RedisCommand, _ words: ContiguousArray<ByteString>) -> AccessDenial? {
         for spec in AccessSelector.keySpecs[command.number] {
-            let flags = spec.flags.contains("variable_flags") ? command.flags(of: words) : spec.flags
+            let flags = spec.flags.contains("variable_flags") ? command.keyFlags(of: words) : spec.flags
             let reads = flags.contains("access")
             let writes = flags.contains { $0 == "insert" || $0 == "update" || $0 == "delete" }
             for position in spec.possiblePositions(in: words) {
@@ -177,7 +177,9 @@ struct AccessSelector {
             return nil
         }
         for index in words.indices.dropFirst(3) where words[index].bytes.contains(UInt8(ascii: "*")) {
-            guard words[index - 1].isWord("by") || words[index - 1].isWord("get") else { continue }
+            guard words[index - 1].equalsKeyword("by") || words[index - 1].equalsKeyword("get") else {
+                continue
+            }
             let option = words[index - 1].text.uppercased()
             return AccessDenial(reason: .key, object: words[index], position: index, sortOption: option)
         }
@@ -241,7 +243,7 @@ enum AccessRuleError: Error {
 
 extension ByteString {
     /// Whether the string has neither white space nor a zero byte, so that it is a single word in an ACL rule.
-    var isAccessName: Bool { !bytes.contains { $0 == 0 || $0 == 32 || 9...13 ~= $0 } }
+    var isValidACLWord: Bool { !bytes.contains { $0 == 0 || $0 == 32 || 9...13 ~= $0 } }
 }
 
 extension KeySpec {

@@ -17,7 +17,7 @@ struct AccessUser {
     static let unrestricted = AccessUser(stored: ["on", "nopass", "~*", "&*", "+@all"])
 
     /// Whether the user is enabled and needs no password. If the default user is, connections need no AUTH.
-    var isOpen: Bool { isOn && needsNoPassword }
+    var allowsPasswordlessLogin: Bool { isOn && needsNoPassword }
 
     var flags: [ByteString] {
         [isOn ? "on" : "off"] + (needsNoPassword ? ["nopass"] : []) + (sanitizing.map { [$0] } ?? [])
@@ -26,7 +26,9 @@ struct AccessUser {
     /// The rules that recreate this user.
     var rules: [ByteString] {
         flags + passwords.map { ByteString([UInt8(ascii: "#")] + $0.bytes) } + selectors[0].rules
-            + selectors.dropFirst().map { ByteString([UInt8(ascii: "(")] + $0.rules.spaced.bytes + [41]) }
+            + selectors.dropFirst().map {
+                ByteString([UInt8(ascii: "(")] + $0.rules.joinedWithSpaces.bytes + [41])
+            }
     }
 
     init() {}
@@ -52,7 +54,7 @@ struct AccessUser {
                 guard let next = words.popFirst() else {
                     throw RedisError("Unmatched parenthesis in acl selector starting at '", first, "'.")
                 }
-                rule = [rule, next].spaced
+                rule = [rule, next].joinedWithSpaces
             }
             do { try apply(rule) } catch {
                 throw RedisError("Error in ACL SETUSER modifier '", rule, "': " + error.text)
@@ -75,10 +77,10 @@ struct AccessUser {
         case ("sanitize-payload", _), ("skip-sanitize-payload", _): sanitizing = rule.lowercased
         case ("clearselectors", _): selectors = [selectors[0]]
         case ("reset", _): self = AccessUser()
-        case (_, ">"): add(AccessUser.digest(rest))
-        case (_, "#"): add(try AccessUser.hash(rest))
-        case (_, "<"): try remove(AccessUser.digest(rest))
-        case (_, "!"): try remove(try AccessUser.hash(rest))
+        case (_, ">"): addPasswordHash(AccessUser.digest(rest))
+        case (_, "#"): addPasswordHash(try AccessUser.validatedHash(rest))
+        case (_, "<"): try removePasswordHash(AccessUser.digest(rest))
+        case (_, "!"): try removePasswordHash(try AccessUser.validatedHash(rest))
         case (_, "(") where rest.last == UInt8(ascii: ")"):
             var selector = AccessSelector()
             for word in rest.dropLast().split(separator: 32) { try selector.apply(ByteString(Array(word))) }
@@ -91,24 +93,24 @@ struct AccessUser {
 
     private static func digest(_ password: [UInt8]) -> ByteString { ByteString(SHA.sha256(password).hex) }
 
-    private static func hash(_ digits: [UInt8]) throws(AccessRuleError) -> ByteString {
+    private static func validatedHash(_ digits: [UInt8]) throws(AccessRuleError) -> ByteString {
         guard digits.count == 64, digits.allSatisfy({ 48...57 ~= $0 || 97...102 ~= $0 }) else {
             throw .badHash
         }
         return ByteString(digits)
     }
 
-    private mutating func add(_ hash: ByteString) {
+    private mutating func addPasswordHash(_ hash: ByteString) {
         needsNoPassword = false
         if !passwords.contains(hash) { passwords.append(hash) }
     }
 
-    private mutating func remove(_ hash: ByteString) throws(AccessRuleError) {
+    private mutating func removePasswordHash(_ hash: ByteString) throws(AccessRuleError) {
         guard let index = passwords.firstIndex(of: hash) else { throw .noSuchPassword }
         passwords.remove(at: index)
     }
 
-    mutating func require(_ password: ByteString) {
+    mutating func requirePassword(_ password: ByteString) {
         (needsNoPassword, passwords) = (false, [AccessUser.digest(password.bytes)])
     }
 
@@ -133,7 +135,7 @@ struct AccessUser {
 }
 
 extension [ByteString] {
-    var spaced: ByteString { ByteString([UInt8](map(\.bytes).joined(separator: [32]))) }
+    var joinedWithSpaces: ByteString { ByteString([UInt8](map(\.bytes).joined(separator: [32]))) }
 }
 
 extension Limits {

@@ -18,14 +18,16 @@ extension StateServer {
     func user(_ name: ByteString) -> AccessUser? {
         guard name == AccessUser.defaultName else { return administration.users[name] }
         var user = administration.users[name] ?? .unrestricted
-        if let password = configuration.password { user.require(password) }
+        if let password = configuration.password { user.requirePassword(password) }
         return user
     }
 
-    private var isDefaultUserOpen: Bool { administration.users[AccessUser.defaultName]?.isOpen ?? true }
+    private var isDefaultUserPasswordless: Bool {
+        administration.users[AccessUser.defaultName]?.allowsPasswordlessLogin ?? true
+    }
 
     /// Whether a new connection can run commands without AUTH.
-    var isOpen: Bool { configuration.password == nil && isDefaultUserOpen }
+    var allowsUnauthenticatedAccess: Bool { configuration.password == nil && isDefaultUserPasswordless }
 
     // MARK: Authentication
 
@@ -50,12 +52,13 @@ extension StateServer {
         }
         current.user = name
         current.isAuthenticated = true
-        current.hasSignedIn = name != AccessUser.defaultName || !isDefaultUserOpen
+        current.hasSignedIn = name != AccessUser.defaultName || !isDefaultUserPasswordless
     }
 
     /// Keeps `client` authenticated if its successful call `words` was an ACL SETUSER of its own user.
-    func keepAccess(_ client: StateClient, after words: ContiguousArray<ByteString>) {
-        guard words.count > 2, words[0].isWord("acl"), words[1].isWord("setuser"), words[2] == client.user
+    func keepAuthenticated(_ client: StateClient, after words: ContiguousArray<ByteString>) {
+        guard words.count > 2, words[0].equalsKeyword("acl"), words[1].equalsKeyword("setuser"),
+            words[2] == client.user
         else { return }
         client.isAuthenticated = true
         client.hasSignedIn = true
@@ -70,7 +73,7 @@ extension StateServer {
     }
 
     /// Throws unless the current user may make the call in `keyspace.arguments`. The error text differs in scripts and in EXEC.
-    mutating func admitToUser(_ command: RedisCommand, isInExec: Bool = false) throws(RedisError) {
+    mutating func checkUserPermissions(_ command: RedisCommand, isInExec: Bool = false) throws(RedisError) {
         guard let denial = denial(of: command, keyspace.arguments) else { return }
         log(denial, of: current.user, isInExec: isInExec)
         if let option = denial.sortOption {
@@ -109,18 +112,19 @@ extension StateServer {
                 && now.monotonic - $0.time <= .seconds(60)
         }
         if let same { entry.count += administration.denials.remove(at: same).count }
-        administration.denials = Array(([entry] + administration.denials).prefix(setting("acllog-max-len")))
+        administration.denials = Array(
+            ([entry] + administration.denials).prefix(integerSetting("acllog-max-len")))
     }
 
     // MARK: Catalog changes
 
     /// Reloads the users and function libraries whose catalog entries have changed, and applies changed users to their connections.
-    mutating func readCatalog() {
+    mutating func reloadChangedCatalog() {
         var hasUsers = false
         var hasLibraries = false
         for key in keyspace.catalog.changed {
-            guard let (kind, name) = Catalog.entry(key) else { continue }
-            let words = keyspace.catalog.entries[key].map(Catalog.words)
+            guard let (kind, name) = Catalog.parseKey(key) else { continue }
+            let words = keyspace.catalog.entries[key].map(Catalog.decodeWords)
             switch kind {
             case .user:
                 hasUsers = true
@@ -133,29 +137,29 @@ extension StateServer {
         keyspace.catalog.changed = []
         if hasLibraries { indexFunctions() }
         guard hasUsers else { return }
-        for id in clients.keys.sorted() { if let client = clients[id] { enforce(on: client) } }
-        settleGuards()
+        for id in clients.keys.sorted() { if let client = clients[id] { enforceUserRules(on: client) } }
+        updateCommandGuards()
     }
 
     /// Closes a connection whose user was deleted, or that would keep receiving data that it may no longer see.
-    private mutating func enforce(on client: StateClient) {
+    private mutating func enforceUserRules(on client: StateClient) {
         guard let user = administration.users[client.user] else {
-            if client.user != AccessUser.defaultName { closeSoon(client) }
+            if client.user != AccessUser.defaultName { closeAfterOutput(client) }
             return
         }
-        if !client.hasSignedIn, !user.isOpen { client.isAuthenticated = false }
+        if !client.hasSignedIn, !user.allowsPasswordlessLogin { client.isAuthenticated = false }
         let listens =
             client.subscriptions > 0 || client.isMonitor || client.blocked != nil || client.tracking != nil
         let isRefused =
             client.channels.contains { name in
-                !user.selectors.contains { $0.allows(Shard.name(of: name) ?? name, isPattern: false) }
+                !user.selectors.contains { $0.allows(ShardChannel.name(of: name) ?? name, isPattern: false) }
             }
             || client.patterns.contains { name in
                 !user.selectors.contains { $0.allows(name, isPattern: true) }
             }
             || client.isMonitor
                 && table.command("monitor").flatMap { user.denial(of: $0, ["monitor"]) } != nil
-        if isRefused || listens && !client.isAuthenticated { closeSoon(client) }
+        if isRefused || listens && !client.isAuthenticated { closeAfterOutput(client) }
     }
 
     // MARK: Forwarding the user to the Raft leader
@@ -164,7 +168,7 @@ extension StateServer {
 
     /// Returns the calls prefixed with `MESH.AS` and the client's user name, which is empty if the client hasn't signed in. Calls
     /// of an unmodified default user get no prefix.
-    func signed(_ calls: GroupCalls, by client: StateClient) -> GroupCalls {
+    func prefixedWithUser(_ calls: ForwardedCalls, by client: StateClient) -> ForwardedCalls {
         guard client.user != AccessUser.defaultName || administration.users[client.user] != nil else {
             return calls
         }
@@ -173,21 +177,23 @@ extension StateServer {
     }
 
     /// Sets the user of `guest`, the client that runs forwarded calls, from the `MESH.AS` prefix. Returns the calls without the prefix.
-    mutating func signIn(_ calls: GroupCalls) -> GroupCalls {
+    mutating func adoptForwardedUser(_ calls: ForwardedCalls) -> ForwardedCalls {
         let first =
             calls.calls.first.flatMap { $0.transaction == nil ? $0.words : $0.transaction?.first } ?? []
         let isSigned = first.count > 2 && first[0] == StateServer.signature
         if isSigned, first[1].count > 0 {
             (guest.user, guest.isAuthenticated) = (first[1], user(first[1]) != nil)
         } else {
-            (guest.user, guest.isAuthenticated) = (AccessUser.defaultName, !isGuarded || isDefaultUserOpen)
+            (guest.user, guest.isAuthenticated) = (
+                AccessUser.defaultName, !isGuarded || isDefaultUserPasswordless
+            )
         }
         return isSigned ? calls.mapCommands { $0.count > 2 ? Array($0.dropFirst(2)) : $0 } : calls
     }
 }
 
-extension GroupCalls {
-    fileprivate func mapCommands(_ change: ([ByteString]) -> [ByteString]) -> GroupCalls {
+extension ForwardedCalls {
+    fileprivate func mapCommands(_ change: ([ByteString]) -> [ByteString]) -> ForwardedCalls {
         var changed = self
         for (index, call) in calls.enumerated() {
             changed.calls[index].transaction = call.transaction?.map(change)

@@ -10,10 +10,11 @@ extension StateServer {
     mutating func whoAmI() { keyspace.reply.bulk(current.user) }
 
     mutating func listUsers(withRules: Bool) {
-        write(userNames.map { withRules ? (["user", $0] + (user($0)?.rules ?? [])).spaced : $0 })
+        replyWithArray(
+            userNames.map { withRules ? (["user", $0] + (user($0)?.rules ?? [])).joinedWithSpaces : $0 })
     }
 
-    mutating func write(_ words: [ByteString]) {
+    mutating func replyWithArray(_ words: [ByteString]) {
         keyspace.reply.array(words.count)
         for word in words { keyspace.reply.bulk(word) }
     }
@@ -21,13 +22,13 @@ extension StateServer {
     mutating func setUser() throws(RedisError) {
         let name = keyspace.arguments[2]
         let words = keyspace.arguments[3...]
-        guard name.isAccessName else {
+        guard name.isValidACLWord else {
             throw RedisError("Usernames can't contain spaces or null characters")
         }
         guard 1...256 ~= name.count else { throw RedisError("a user name must be 1 to 256 bytes long") }
         let isDefault = name == AccessUser.defaultName
         let tooLong = RedisError("a user's rules cannot exceed \(Limits.stateUserRulesBytesMaximum) bytes")
-        guard Array(words).spaced.count <= Limits.stateUserRulesBytesMaximum else { throw tooLong }
+        guard Array(words).joinedWithSpaces.count <= Limits.stateUserRulesBytesMaximum else { throw tooLong }
         guard administration.users[name] != nil || administration.users.count < Limits.stateUsersMaximum
         else {
             throw RedisError("too many users (limit \(Limits.stateUsersMaximum)): use ACL DELUSER")
@@ -35,10 +36,11 @@ extension StateServer {
         var user = administration.users[name] ?? (isDefault ? .unrestricted : AccessUser())
         try user.apply(words)
         let rules = user.rules
-        guard rules.spaced.count <= Limits.stateUserRulesBytesMaximum else { throw tooLong }
-        keyspace.setCatalog(.user, name, isDefault && rules == AccessUser.unrestricted.rules ? nil : rules)
-        keepAccess(current, after: keyspace.arguments)
-        readCatalog()
+        guard rules.joinedWithSpaces.count <= Limits.stateUserRulesBytesMaximum else { throw tooLong }
+        keyspace.setCatalogEntry(
+            .user, name, isDefault && rules == AccessUser.unrestricted.rules ? nil : rules)
+        keepAuthenticated(current, after: keyspace.arguments)
+        reloadChangedCatalog()
         keyspace.reply.ok()
     }
 
@@ -48,8 +50,8 @@ extension StateServer {
             throw RedisError("The 'default' user cannot be removed")
         }
         let known = names.filter { administration.users[$0] != nil }.sorted()
-        for name in known { keyspace.setCatalog(.user, name, nil) }
-        readCatalog()
+        for name in known { keyspace.setCatalogEntry(.user, name, nil) }
+        reloadChangedCatalog()
         keyspace.reply.integer(known.count)
     }
 
@@ -60,7 +62,7 @@ extension StateServer {
         keyspace.reply.set(user.flags.count)
         for flag in user.flags { keyspace.reply.bulk(flag) }
         keyspace.reply.bulk("passwords")
-        write(user.passwords)
+        replyWithArray(user.passwords)
         describe(user.selectors[0])
         keyspace.reply.bulk("selectors")
         keyspace.reply.array(user.selectors.count - 1)
@@ -77,19 +79,19 @@ extension StateServer {
         ]
         for (name, rules) in fields {
             keyspace.reply.bulk(name)
-            keyspace.reply.bulk(rules.spaced)
+            keyspace.reply.bulk(rules.joinedWithSpaces)
         }
     }
 
     mutating func listCategories() throws(RedisError) {
-        try allowWords(atMost: 3)
+        try checkArgumentCount(atMost: 3)
         guard keyspace.arguments.count == 3 else {
-            return write(AccessSelector.categories.map { ByteString($0) })
+            return replyWithArray(AccessSelector.categories.map { ByteString($0) })
         }
         guard let members = AccessSelector.members[keyspace.arguments[2].lowercased.text] else {
             throw RedisError("Unknown category '", keyspace.arguments[2], "'")
         }
-        write(members.map { ByteString($0.name) })
+        replyWithArray(members.map { ByteString($0.name) })
     }
 
     mutating func dryRun() throws(RedisError) {
@@ -99,7 +101,7 @@ extension StateServer {
         guard let command = table.command(calledBy: words) else {
             throw RedisError("Command '", words[0], "' not found")
         }
-        guard command.allowsCount(words.count) else { throw .arity(command.name) }
+        guard command.acceptsArgumentCount(words.count) else { throw .wrongArgumentCount(command.name) }
         guard let denial = user.denial(of: command, words) else { return keyspace.reply.ok() }
         let action = denial.reason == .command ? "run" : "access"
         keyspace.reply.bulk(
@@ -107,8 +109,8 @@ extension StateServer {
     }
 
     mutating func generatePassword() throws(RedisError) {
-        try allowWords(atMost: 3)
-        let bits = keyspace.arguments.count == 3 ? try keyspace.integer(2) : 256
+        try checkArgumentCount(atMost: 3)
+        let bits = keyspace.arguments.count == 3 ? try keyspace.integerArgument(2) : 256
         guard 1...4096 ~= bits else {
             throw RedisError(
                 "ACL GENPASS argument must be the number of bits for the output password, a positive number up to 4096"
@@ -121,14 +123,14 @@ extension StateServer {
     }
 
     mutating func listDenials() throws(RedisError) {
-        try allowWords(atMost: 3)
+        try checkArgumentCount(atMost: 3)
         var count: Int64 = 10
         if keyspace.arguments.count == 3 {
-            if keyspace.arguments[2].isWord("reset") {
+            if keyspace.arguments[2].equalsKeyword("reset") {
                 administration.denials = []
                 return keyspace.reply.ok()
             }
-            count = max(try keyspace.integer(2), 0)
+            count = max(try keyspace.integerArgument(2), 0)
         }
         let entries = administration.denials.prefix(Int(count))
         keyspace.reply.array(entries.count)
@@ -148,14 +150,14 @@ extension StateServer {
     }
 
     /// Rejects ACL LOAD and ACL SAVE, because users are stored with the keys rather than in a file.
-    mutating func refuseUserFile() throws(RedisError) {
+    mutating func rejectACLFileCommand() throws(RedisError) {
         throw RedisError(
             "This Redis instance is not configured to use an ACL file: users are stored with the keys, at once"
         )
     }
 
     /// Checks the argument count of a subcommand with optional arguments.
-    func allowWords(atMost count: Int) throws(RedisError) {
+    func checkArgumentCount(atMost count: Int) throws(RedisError) {
         guard keyspace.arguments.count > count else { return }
         throw RedisError(
             "unknown subcommand or wrong number of arguments for '", keyspace.arguments[1],

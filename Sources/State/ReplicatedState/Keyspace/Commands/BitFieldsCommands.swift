@@ -1,7 +1,7 @@
 // BITFIELD: treats parts of a string as integers of 1 to 64 bits at any bit offset (Redis's bitops.c).
 
 extension Keyspace {
-    private struct FieldStep {
+    private struct BitFieldOperation {
         enum Kind { case get, set, increase }
         enum Overflow { case wrap, saturate, fail }
 
@@ -13,9 +13,9 @@ extension Keyspace {
     }
 
     mutating func bitField(isReadOnly: Bool) throws(RedisError) {
-        let (steps, last) = try fieldSteps()
+        let (steps, last) = try parseFieldOperations()
         guard let last else {
-            let string = try stringToRead(arguments[1])?.bytes ?? []
+            let string = try findStringForRead(arguments[1])?.bytes ?? []
             reply.array(steps.count)
             for step in steps { reply.integer(step.field.value(at: step.position, of: string)) }
             return
@@ -32,23 +32,23 @@ extension Keyspace {
     }
 
     /// Parses the BITFIELD operations. Also returns the offset of the last bit that they write, or nil if they only read.
-    private func fieldSteps() throws(RedisError) -> ([FieldStep], last: Int?) {
-        var steps: [FieldStep] = []
-        var overflow = FieldStep.Overflow.wrap
+    private func parseFieldOperations() throws(RedisError) -> ([BitFieldOperation], last: Int?) {
+        var steps: [BitFieldOperation] = []
+        var overflow = BitFieldOperation.Overflow.wrap
         var last: Int?
         var position = 2
         while position < arguments.count {
             let word = arguments[position]
             let left = arguments.count - position - 1
-            let kind: FieldStep.Kind
-            if word.isWord("get"), left >= 2 {
+            let kind: BitFieldOperation.Kind
+            if word.equalsKeyword("get"), left >= 2 {
                 kind = .get
-            } else if word.isWord("set"), left >= 3 {
+            } else if word.equalsKeyword("set"), left >= 3 {
                 kind = .set
-            } else if word.isWord("incrby"), left >= 3 {
+            } else if word.equalsKeyword("incrby"), left >= 3 {
                 kind = .increase
-            } else if word.isWord("overflow"), left >= 1 {
-                overflow = try self.overflow(position + 1)
+            } else if word.equalsKeyword("overflow"), left >= 1 {
+                overflow = try self.parseOverflowMode(position + 1)
                 position += 2
                 continue
             } else {
@@ -60,10 +60,10 @@ extension Keyspace {
                         + "is.")
             }
             let offset = try bitOffset(position + 2, width: Int64(field.width))
-            var step = FieldStep(kind: kind, overflow: overflow, position: offset, field: field)
+            var step = BitFieldOperation(kind: kind, overflow: overflow, position: offset, field: field)
             if kind != .get {
                 last = max(last ?? 0, offset + field.width - 1)
-                step.number = try integer(position + 3)
+                step.number = try integerArgument(position + 3)
             }
             steps.append(step)
             position += kind == .get ? 3 : 4
@@ -71,15 +71,16 @@ extension Keyspace {
         return (steps, last)
     }
 
-    private func overflow(_ index: Int) throws(RedisError) -> FieldStep.Overflow {
-        if arguments[index].isWord("wrap") { return .wrap }
-        if arguments[index].isWord("sat") { return .saturate }
-        if arguments[index].isWord("fail") { return .fail }
+    private func parseOverflowMode(_ index: Int) throws(RedisError) -> BitFieldOperation.Overflow {
+        if arguments[index].equalsKeyword("wrap") { return .wrap }
+        if arguments[index].equalsKeyword("sat") { return .saturate }
+        if arguments[index].equalsKeyword("fail") { return .fail }
         throw RedisError("Invalid OVERFLOW type specified")
     }
 
     /// Runs one BITFIELD operation and returns its reply. Returns nil, changing nothing, if it overflows under OVERFLOW FAIL.
-    private static func run(_ step: FieldStep, on bytes: inout [UInt8], _ count: inout Int) -> Int64? {
+    private static func run(_ step: BitFieldOperation, on bytes: inout [UInt8], _ count: inout Int) -> Int64?
+    {
         let old = step.field.value(at: step.position, of: bytes)
         guard step.kind != .get else { return old }
         let isSum = step.kind == .increase
@@ -90,7 +91,7 @@ extension Keyspace {
             switch step.overflow {
             case .fail: return nil
             case .wrap: new = step.field.wrapped(new)
-            case .saturate: new = isHigh ? step.field.highest : step.field.lowest
+            case .saturate: new = isHigh ? step.field.maximumValue : step.field.minimumValue
             }
         }
         step.field.set(new, at: step.position, of: &bytes)
@@ -117,25 +118,25 @@ struct BitField {
         self.width = Int(width)
     }
 
-    var highest: Int64 {
+    var maximumValue: Int64 {
         Int64(truncatingIfNeeded: UInt64.max >> UInt64(64 - width + (isSigned ? 1 : 0)))
     }
-    var lowest: Int64 { isSigned ? -highest - 1 : 0 }
+    var minimumValue: Int64 { isSigned ? -maximumValue - 1 : 0 }
 
     /// Returns true if the sum exceeds the field's maximum, false if it is below the minimum, and nil if it fits.
     func overflows(_ base: Int64, _ added: Int64) -> Bool? {
         guard isSigned else {
             let value = UInt64(bitPattern: base)
-            let most = UInt64(highest)
+            let most = UInt64(maximumValue)
             let room = Int64(bitPattern: most &- value)
             if value > most || added > 0 && added > room { return true }
             return added < 0 && added < 0 &- base ? false : nil
         }
         // If `base` is out of range, `room` can wrap around. As in Redis, the minimum integer then counts as too high.
-        let room = highest &- base
-        if base > highest || (width != 64 || base >= 0 && added > 0) && added > room { return true }
-        let rest = lowest &- base
-        if base < lowest || (width != 64 || base < 0 && added < 0) && added < rest { return false }
+        let room = maximumValue &- base
+        if base > maximumValue || (width != 64 || base >= 0 && added > 0) && added > room { return true }
+        let rest = minimumValue &- base
+        if base < minimumValue || (width != 64 || base < 0 && added < 0) && added < rest { return false }
         return nil
     }
 

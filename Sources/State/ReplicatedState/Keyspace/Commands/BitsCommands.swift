@@ -18,7 +18,7 @@ extension Keyspace {
 
     mutating func getBit() throws(RedisError) {
         let position = try bitOffset(2)
-        guard let string = try stringToRead(arguments[1]), position >> 3 < string.count else {
+        guard let string = try findStringForRead(arguments[1]), position >> 3 < string.count else {
             return reply.integer(0)
         }
         reply.integer(string[position >> 3] & Keyspace.mask(position) == 0 ? 0 : 1)
@@ -51,11 +51,11 @@ extension Keyspace {
             var bytes = [UInt8](repeating: 0, count: least)
             _ = change(&bytes)
             add(key, .raw(ByteString(bytes)))
-            record(.editString(stored(key), ByteString(bytes)))
+            record(.editString(mutationKey(key), ByteString(bytes)))
             return notify(.string, "setbit", key)
         }
         var count = 0
-        let whole = edit(at: existing, notes: false) { bytes in
+        let whole = editString(at: existing, notes: false) { bytes in
             if bytes.count < least {
                 bytes.append(contentsOf: repeatElement(0, count: least - bytes.count))
                 count += 1
@@ -63,35 +63,35 @@ extension Keyspace {
             count += change(&bytes)
         }
         guard count > 0 else { return }
-        changed(at: existing)
-        record(.editString(stored(key), whole))
+        markChanged(at: existing)
+        record(.editString(mutationKey(key), whole))
         notify(.string, "setbit", key)
     }
 
     // MARK: BITCOUNT, BITPOS
 
     mutating func countBits() throws(RedisError) {
-        guard let string = try stringToRead(arguments[1]) else { return reply.integer(0) }
+        guard let string = try findStringForRead(arguments[1]) else { return reply.integer(0) }
         guard arguments.count == 2 || arguments.count == 4 || arguments.count == 5 else { throw .syntax }
         var bits = 0..<string.count * 8
         if arguments.count > 2 {
-            let start = try integer(2)
-            let end = try integer(3)
+            let start = try integerArgument(2)
+            let end = try integerArgument(3)
             if start < 0, end < 0, start > end { return reply.integer(0) }
-            let isBits = arguments.count == 5 ? try areBits(4) : false
-            bits = Keyspace.bits(start, end, of: string.count, areBits: isBits)
+            let isBits = arguments.count == 5 ? try isBitUnit(4) : false
+            bits = Keyspace.bitRange(start, end, of: string.count, areBits: isBits)
         }
         reply.integer(Keyspace.count(bits, of: string.bytes))
     }
 
-    private func areBits(_ index: Int) throws(RedisError) -> Bool {
-        if arguments[index].isWord("bit") { return true }
-        guard arguments[index].isWord("byte") else { throw .syntax }
+    private func isBitUnit(_ index: Int) throws(RedisError) -> Bool {
+        if arguments[index].equalsKeyword("bit") { return true }
+        guard arguments[index].equalsKeyword("byte") else { throw .syntax }
         return false
     }
 
     /// Converts inclusive byte or bit offsets into a range of bits in a string of `count` bytes. Negative offsets count from the end.
-    private static func bits(_ start: Int64, _ end: Int64, of count: Int, areBits: Bool) -> Range<Int> {
+    private static func bitRange(_ start: Int64, _ end: Int64, of count: Int, areBits: Bool) -> Range<Int> {
         let unit = areBits ? 1 : 8
         let total = Int64(count * 8 / unit)
         let first = max(start < 0 ? start &+ total : start, 0)
@@ -124,16 +124,18 @@ extension Keyspace {
     }
 
     mutating func findBit() throws(RedisError) {
-        let bit = try integer(2)
+        let bit = try integerArgument(2)
         guard bit == 0 || bit == 1 else { throw RedisError("The bit argument must be 1 or 0.") }
-        guard let string = try stringToRead(arguments[1]) else { return reply.integer(bit == 0 ? 0 : -1) }
+        guard let string = try findStringForRead(arguments[1]) else {
+            return reply.integer(bit == 0 ? 0 : -1)
+        }
         guard arguments.count <= 6 else { throw .syntax }
         var bits = 0..<string.count * 8
         if arguments.count > 3 {
-            let start = try integer(3)
-            let isBits = arguments.count == 6 ? try areBits(5) : false
-            let end = arguments.count > 4 ? try integer(4) : -1
-            bits = Keyspace.bits(start, end, of: string.count, areBits: isBits)
+            let start = try integerArgument(3)
+            let isBits = arguments.count == 6 ? try isBitUnit(5) : false
+            let end = arguments.count > 4 ? try integerArgument(4) : -1
+            bits = Keyspace.bitRange(start, end, of: string.count, areBits: isBits)
         }
         guard !bits.isEmpty else { return reply.integer(-1) }
         var found: Int?
@@ -154,13 +156,13 @@ extension Keyspace {
         enum Combination { case and, or, xor, not }
         let word = arguments[1]
         let combination: Combination
-        if word.isWord("and") {
+        if word.equalsKeyword("and") {
             combination = .and
-        } else if word.isWord("or") {
+        } else if word.equalsKeyword("or") {
             combination = .or
-        } else if word.isWord("xor") {
+        } else if word.equalsKeyword("xor") {
             combination = .xor
-        } else if word.isWord("not") {
+        } else if word.equalsKeyword("not") {
             combination = .not
         } else {
             throw .syntax
@@ -170,7 +172,7 @@ extension Keyspace {
         }
         var sources: [[UInt8]] = []
         for index in 3..<arguments.count {
-            sources.append(try stringToRead(arguments[index])?.bytes ?? [])
+            sources.append(try findStringForRead(arguments[index])?.bytes ?? [])
         }
         let length = sources.reduce(0) { max($0, $1.count) }
         var result = sources[0] + [UInt8](repeating: 0, count: length - sources[0].count)

@@ -2,7 +2,7 @@
 
 extension Keyspace {
     mutating func dump() throws(RedisError) {
-        guard let value = valueToRead(arguments[1]) else { return reply.null() }
+        guard let value = findValueForRead(arguments[1]) else { return reply.null() }
         reply.bulk(DumpPayload.encode(value))
     }
 
@@ -20,9 +20,9 @@ extension Keyspace {
         if !options.replaces, find(key) != nil {
             throw RedisError(coded: "BUSYKEY Target key name already exists.")
         }
-        var expiry = try integer(2)
+        var expiry = try integerArgument(2)
         guard expiry >= 0 else { throw RedisError("Invalid TTL value, must be >= 0") }
-        guard DumpPayload.isIntact(payload) else {
+        guard DumpPayload.hasValidFooter(payload) else {
             throw RedisError("DUMP payload version or checksum are wrong")
         }
         let value: Value
@@ -31,7 +31,7 @@ extension Keyspace {
         } catch {
             throw RedisError("Bad data format")
         }
-        if case .stream(let stream) = value, !stream.groups.isEmpty { try admitGroups() }
+        if case .stream(let stream) = value, !stream.groups.isEmpty { try checkConsumerGroupSupport() }
         let existed = delete(key)
         if expiry > 0, !options.isAbsolute { expiry = expiry &+ now }
         if expiry != 0, expiry <= now {
@@ -41,7 +41,7 @@ extension Keyspace {
         put(value, under: key, expiry: expiry == 0 ? Item.never : expiry)
         notify(.generic, "restore", key)
         if let idle = options.idle, let index = find(key) {
-            databases[selected].items[index].value.touched = max(now / 1000 &- idle, 0)
+            databases[selected].items[index].value.lastAccessSecond = max(now / 1000 &- idle, 0)
         }
         reply.ok()
     }
@@ -53,18 +53,18 @@ extension Keyspace {
         while position < arguments.count {
             let word = arguments[position]
             let hasNext = position + 1 < arguments.count
-            if word.isWord("replace") {
+            if word.equalsKeyword("replace") {
                 options.replaces = true
-            } else if word.isWord("absttl") {
+            } else if word.equalsKeyword("absttl") {
                 options.isAbsolute = true
-            } else if word.isWord("idletime"), hasNext, !isFrequent {
+            } else if word.equalsKeyword("idletime"), hasNext, !isFrequent {
                 position += 1
-                let idle = try integer(position)
+                let idle = try integerArgument(position)
                 guard idle >= 0 else { throw RedisError("Invalid IDLETIME value, must be >= 0") }
                 options.idle = idle
-            } else if word.isWord("freq"), hasNext, options.idle == nil {
+            } else if word.equalsKeyword("freq"), hasNext, options.idle == nil {
                 position += 1
-                guard (0...255).contains(try integer(position)) else {
+                guard (0...255).contains(try integerArgument(position)) else {
                     throw RedisError("Invalid FREQ value, must be >= 0 and <= 255")
                 }
                 isFrequent = true

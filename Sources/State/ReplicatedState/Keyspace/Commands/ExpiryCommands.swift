@@ -4,32 +4,32 @@ extension Keyspace {
     /// Implements EXPIRE, PEXPIRE, EXPIREAT and PEXPIREAT.
     mutating func expire(milliseconds: Bool, absolute: Bool) throws(RedisError) {
         let conditions = try expiryConditions()
-        var time = try integer(2)
+        var time = try integerArgument(2)
         if !milliseconds {
             let (product, over) = time.multipliedReportingOverflow(by: 1000)
-            guard !over else { throw .expireTime(commandName) }
+            guard !over else { throw .invalidExpireTime(commandName) }
             time = product
         }
         if !absolute {
             let (sum, over) = time.addingReportingOverflow(now)
-            guard !over else { throw .expireTime(commandName) }
+            guard !over else { throw .invalidExpireTime(commandName) }
             time = sum
         }
         let key = arguments[1]
         guard let index = find(key) else { return reply.integer(0) }
         guard conditions.allow(time, over: item(at: index).expiry) else { return reply.integer(0) }
         if time <= now {
-            remove(key, at: index, as: .delete(stored(key)))
+            remove(key, at: index, as: .delete(mutationKey(key)))
             notify(.generic, "del", key)
         } else {
             setExpiry(key, at: index, time)
-            changed(at: index)
+            markChanged(at: index)
             notify(.generic, "expire", key)
         }
         reply.integer(1)
     }
 
-    private struct Conditions {
+    private struct ExpiryConditions {
         var (nx, xx, gt, lt) = (false, false, false, false)
 
         func allow(_ time: Int64, over old: Int64) -> Bool {
@@ -43,17 +43,17 @@ extension Keyspace {
         }
     }
 
-    private func expiryConditions() throws(RedisError) -> Conditions {
-        var conditions = Conditions()
+    private func expiryConditions() throws(RedisError) -> ExpiryConditions {
+        var conditions = ExpiryConditions()
         for index in 3..<max(arguments.count, 3) {
             let word = arguments[index]
-            if word.isWord("nx") {
+            if word.equalsKeyword("nx") {
                 conditions.nx = true
-            } else if word.isWord("xx") {
+            } else if word.equalsKeyword("xx") {
                 conditions.xx = true
-            } else if word.isWord("gt") {
+            } else if word.equalsKeyword("gt") {
                 conditions.gt = true
-            } else if word.isWord("lt") {
+            } else if word.equalsKeyword("lt") {
                 conditions.lt = true
             } else {
                 throw RedisError("Unsupported option ", word)
@@ -86,7 +86,7 @@ extension Keyspace {
             return reply.integer(0)
         }
         setExpiry(arguments[1], at: index, Item.never)
-        changed(at: index)
+        markChanged(at: index)
         notify(.generic, "persist", arguments[1])
         reply.integer(1)
     }

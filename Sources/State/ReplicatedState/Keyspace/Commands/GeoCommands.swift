@@ -2,11 +2,11 @@
 
 extension Keyspace {
     /// Parses the longitude at argument `index` and the latitude that follows it.
-    func place(_ index: Int) throws(RedisError) -> Geohash.Coordinates {
-        let longitude = try double(index)
-        let latitude = try double(index + 1)
+    func parseCoordinates(_ index: Int) throws(RedisError) -> Geohash.Coordinates {
+        let longitude = try doubleArgument(index)
+        let latitude = try doubleArgument(index + 1)
         guard let coordinates = Geohash.Coordinates(longitude, latitude) else {
-            let texts = [longitude, latitude].map { DecimalText.fixed($0, fraction: 6) }
+            let texts = [longitude, latitude].map { DecimalText.fixedPoint($0, fraction: 6) }
             throw RedisError(
                 "invalid longitude,latitude pair ",
                 ByteString(texts[0] + [UInt8(ascii: ",")] + texts[1]))
@@ -15,25 +15,25 @@ extension Keyspace {
     }
 
     /// Parses the distance unit at argument `index`, and returns its length in metres.
-    func unit(_ index: Int) throws(RedisError) -> Double {
+    func parseDistanceUnit(_ index: Int) throws(RedisError) -> Double {
         let word = arguments[index]
-        if word.isWord("m") { return 1 }
-        if word.isWord("km") { return 1000 }
-        if word.isWord("ft") { return 0.3048 }
-        if word.isWord("mi") { return 1609.34 }
+        if word.equalsKeyword("m") { return 1 }
+        if word.equalsKeyword("km") { return 1000 }
+        if word.equalsKeyword("ft") { return 0.3048 }
+        if word.equalsKeyword("mi") { return 1609.34 }
         throw RedisError("unsupported unit provided. please use M, KM, FT, MI")
     }
 
-    mutating func addPlaces() throws(RedisError) {
+    mutating func addGeoMembers() throws(RedisError) {
         var first = 2
         var onlyNew = false
         var onlyExisting = false
         while first < arguments.count {
-            if arguments[first].isWord("nx") {
+            if arguments[first].equalsKeyword("nx") {
                 onlyNew = true
-            } else if arguments[first].isWord("xx") {
+            } else if arguments[first].equalsKeyword("xx") {
                 onlyExisting = true
-            } else if !arguments[first].isWord("ch") {
+            } else if !arguments[first].equalsKeyword("ch") {
                 break
             }
             first += 1
@@ -41,7 +41,9 @@ extension Keyspace {
         guard (arguments.count - first) % 3 == 0, !(onlyNew && onlyExisting) else { throw .syntax }
         var words = ContiguousArray(arguments[..<first])
         for index in stride(from: first, to: arguments.count, by: 3) {
-            words.append(ByteString(DecimalText.bytes(of: Int64(Geohash(try place(index)).number))))
+            words.append(
+                ByteString(DecimalText.bytes(of: Int64(Geohash(try parseCoordinates(index)).interleavedBits)))
+            )
             words.append(arguments[index + 2])
         }
         swap(&arguments, &words)
@@ -49,14 +51,14 @@ extension Keyspace {
         try addScores()
     }
 
-    func sortedToSearch(_ index: Int?) throws(RedisError) -> SortedObject? {
+    func geoSortedSet(_ index: Int?) throws(RedisError) -> SortedSetObject? {
         guard let index else { return nil }
         guard case .sorted(let sorted) = value(at: index) else { throw .wrongType }
         return sorted
     }
 
-    mutating func placesOfMembers() throws(RedisError) {
-        let sorted = try sortedToSearch(findToRead(arguments[1]))
+    mutating func replyWithGeoPositions() throws(RedisError) {
+        let sorted = try geoSortedSet(findForRead(arguments[1]))
         reply.array(arguments.count - 2)
         for index in 2..<arguments.count {
             guard let score = sorted?.score(of: arguments[index]) else {
@@ -69,22 +71,22 @@ extension Keyspace {
 
     mutating func write(_ coordinates: Geohash.Coordinates) {
         reply.array(2)
-        reply.humanDouble(coordinates.longitude)
-        reply.humanDouble(coordinates.latitude)
+        reply.writeHumanReadableDouble(coordinates.longitude)
+        reply.writeHumanReadableDouble(coordinates.latitude)
     }
 
-    mutating func distanceOfMembers() throws(RedisError) {
+    mutating func replyWithGeoDistance() throws(RedisError) {
         guard arguments.count <= 5 else { throw .syntax }
-        let unit = arguments.count == 5 ? try unit(4) : 1
-        guard let sorted = try sortedToSearch(findToRead(arguments[1])),
+        let unit = arguments.count == 5 ? try parseDistanceUnit(4) : 1
+        guard let sorted = try geoSortedSet(findForRead(arguments[1])),
             let one = sorted.score(of: arguments[2]), let two = sorted.score(of: arguments[3])
         else { return reply.null() }
         let distance = Geohash(score: one).coordinates.distance(to: Geohash(score: two).coordinates)
-        reply.bulk(ByteString(DecimalText.fixed(distance / unit, fraction: 4)))
+        reply.bulk(ByteString(DecimalText.fixedPoint(distance / unit, fraction: 4)))
     }
 
-    mutating func hashesOfMembers() throws(RedisError) {
-        let sorted = try sortedToSearch(findToRead(arguments[1]))
+    mutating func replyWithGeohashes() throws(RedisError) {
+        let sorted = try geoSortedSet(findForRead(arguments[1]))
         reply.array(arguments.count - 2)
         for index in 2..<arguments.count {
             if let score = sorted?.score(of: arguments[index]) {
@@ -98,8 +100,8 @@ extension Keyspace {
 
 extension DecimalText {
     /// Formats `value` with `fraction` decimal places, like C's `%.*f`.
-    static func fixed(_ value: Double, fraction: Int) -> [UInt8] {
-        if value.sign == .minus { return [UInt8(ascii: "-")] + fixed(-value, fraction: fraction) }
+    static func fixedPoint(_ value: Double, fraction: Int) -> [UInt8] {
+        if value.sign == .minus { return [UInt8(ascii: "-")] + fixedPoint(-value, fraction: fraction) }
         if value.isInfinite { return Array("inf".utf8) }
         guard value != 0, value.isFinite else {
             return Array("0.".utf8) + [UInt8](repeating: 48, count: fraction)
@@ -109,7 +111,7 @@ extension DecimalText {
             value.isNormal ? value.significandBitPattern | 1 << 52 : value.significandBitPattern
         var digits = ExactDecimal(significand: significand, exponent: exponent)
         digits.round(toFraction: fraction)
-        var text = digits.fixed(isNegative: false)
+        var text = digits.fixedNotation(isNegative: false)
         let point = text.firstIndex(of: UInt8(ascii: "."))
         if point == nil { text.append(UInt8(ascii: ".")) }
         let written = text.count - 1 - (point ?? text.count - 1)
@@ -119,7 +121,7 @@ extension DecimalText {
 
 extension RESPWriter {
     /// Writes a number formatted like `%.17Lf` without trailing zeros: a double in RESP3, a bulk string in RESP2.
-    mutating func humanDouble(_ value: Double) {
+    mutating func writeHumanReadableDouble(_ value: Double) {
         let text = ExtendedDouble(exactly: value).text
         guard isRESP3 else { return bulk(text) }
         bytes.append(UInt8(ascii: ","))

@@ -3,14 +3,14 @@
 
 extension Keyspace {
     /// The variant of the search command, including how its centre is given.
-    struct GeoForm: OptionSet {
+    struct GeoCommandVariant: OptionSet {
         let rawValue: UInt8
         /// The centre is given as coordinates (`byPlace`, GEORADIUS) or as a member (`byMember`, GEORADIUSBYMEMBER).
-        static let byPlace = GeoForm(rawValue: 1)
-        static let byMember = GeoForm(rawValue: 2)
-        static let search = GeoForm(rawValue: 4)
-        static let stores = GeoForm(rawValue: 8)
-        static let readOnly = GeoForm(rawValue: 16)
+        static let byPlace = GeoCommandVariant(rawValue: 1)
+        static let byMember = GeoCommandVariant(rawValue: 2)
+        static let search = GeoCommandVariant(rawValue: 4)
+        static let stores = GeoCommandVariant(rawValue: 8)
+        static let readOnly = GeoCommandVariant(rawValue: 16)
     }
 
     private struct GeoQuery {
@@ -27,7 +27,7 @@ extension Keyspace {
         var target: ByteString?
         var storesDistance = false
 
-        var options: Int { (tellsDistance ? 1 : 0) + (tellsHash ? 1 : 0) + (tellsPlace ? 1 : 0) }
+        var extraReplyFieldCount: Int { (tellsDistance ? 1 : 0) + (tellsHash ? 1 : 0) + (tellsPlace ? 1 : 0) }
     }
 
     private struct GeoResult {
@@ -38,12 +38,12 @@ extension Keyspace {
         var distance: Double
     }
 
-    mutating func searchPlaces(_ form: GeoForm) throws(RedisError) {
+    mutating func searchGeoMembers(_ form: GeoCommandVariant) throws(RedisError) {
         let source = form.contains(.stores) ? 2 : 1
-        let sorted = try sortedToSearch(findToRead(arguments[source]))
-        var query = try geoCenter(form, sorted)
+        let sorted = try geoSortedSet(findForRead(arguments[source]))
+        var query = try parseCenterAndRadius(form, sorted)
         try readOptions(form, sorted, &query)
-        try check(form, query)
+        try validateGeoQuery(form, query)
         guard let sorted, let center = query.center, let shape = query.shape else {
             guard let target = query.target else { return reply.emptyArray() }
             if delete(target) { notify(.generic, "del", target) }
@@ -64,10 +64,12 @@ extension Keyspace {
     }
 
     /// Parses the arguments before the options.
-    private func geoCenter(_ form: GeoForm, _ sorted: SortedObject?) throws(RedisError) -> GeoQuery {
+    private func parseCenterAndRadius(_ form: GeoCommandVariant, _ sorted: SortedSetObject?)
+        throws(RedisError) -> GeoQuery
+    {
         var query = GeoQuery()
         if form.contains(.byPlace) {
-            query.center = try place(2)
+            query.center = try parseCoordinates(2)
             try readRadius(4, &query)
         } else if form.contains(.byMember), let sorted {
             query.center = try place(of: arguments[2], in: sorted)
@@ -76,7 +78,7 @@ extension Keyspace {
         return query
     }
 
-    private func place(of member: ByteString, in sorted: SortedObject) throws(RedisError)
+    private func place(of member: ByteString, in sorted: SortedSetObject) throws(RedisError)
         -> Geohash.Coordinates
     {
         guard let score = sorted.score(of: member) else {
@@ -86,24 +88,24 @@ extension Keyspace {
     }
 
     private func readRadius(_ index: Int, _ query: inout GeoQuery) throws(RedisError) {
-        let radius = try double(index, or: RedisError("need numeric radius"))
+        let radius = try doubleArgument(index, or: RedisError("need numeric radius"))
         guard radius >= 0 else { throw RedisError("radius cannot be negative") }
-        query.unit = try unit(index + 1)
+        query.unit = try parseDistanceUnit(index + 1)
         query.shape = .circle(radius: radius * query.unit)
     }
 
     private func readBox(_ index: Int, _ query: inout GeoQuery) throws(RedisError) {
-        let width = try double(index, or: RedisError("need numeric width"))
-        let height = try double(index + 1, or: RedisError("need numeric height"))
+        let width = try doubleArgument(index, or: RedisError("need numeric width"))
+        let height = try doubleArgument(index + 1, or: RedisError("need numeric height"))
         guard width >= 0, height >= 0 else { throw RedisError("height or width cannot be negative") }
-        query.unit = try unit(index + 2)
+        query.unit = try parseDistanceUnit(index + 2)
         query.shape = .box(width: width * query.unit, height: height * query.unit)
     }
 
     // MARK: Options
 
     private func readOptions(
-        _ form: GeoForm, _ sorted: SortedObject?, _ query: inout GeoQuery
+        _ form: GeoCommandVariant, _ sorted: SortedSetObject?, _ query: inout GeoQuery
     ) throws(RedisError) {
         var position = form.contains(.search) ? 2 : form.contains(.byPlace) ? 6 : 5
         if form.contains(.stores) {
@@ -113,26 +115,28 @@ extension Keyspace {
         while position < arguments.count {
             let word = arguments[position]
             let left = arguments.count - position - 1
-            if word.isWord("withdist") {
+            if word.equalsKeyword("withdist") {
                 query.tellsDistance = true
-            } else if word.isWord("withhash") {
+            } else if word.equalsKeyword("withhash") {
                 query.tellsHash = true
-            } else if word.isWord("withcoord") {
+            } else if word.equalsKeyword("withcoord") {
                 query.tellsPlace = true
-            } else if word.isWord("any") {
+            } else if word.equalsKeyword("any") {
                 query.isAny = true
-            } else if word.isWord("asc") || word.isWord("desc") {
-                query.isDescending = word.isWord("desc")
-            } else if word.isWord("count"), left >= 1 {
+            } else if word.equalsKeyword("asc") || word.equalsKeyword("desc") {
+                query.isDescending = word.equalsKeyword("desc")
+            } else if word.equalsKeyword("count"), left >= 1 {
                 position += 1
-                let count = try integer(position)
+                let count = try integerArgument(position)
                 guard count > 0 else { throw RedisError("COUNT must be > 0") }
                 query.count = Int(count)
             } else if form.contains(.search) {
                 position += try readSearchOption(form, position, left, sorted, &query)
-            } else if !form.contains(.readOnly), word.isWord("store") || word.isWord("storedist"), left >= 1 {
+            } else if !form.contains(.readOnly),
+                word.equalsKeyword("store") || word.equalsKeyword("storedist"), left >= 1
+            {
                 position += 1
-                (query.target, query.storesDistance) = (arguments[position], word.isWord("storedist"))
+                (query.target, query.storesDistance) = (arguments[position], word.equalsKeyword("storedist"))
             } else {
                 throw .syntax
             }
@@ -142,38 +146,39 @@ extension Keyspace {
 
     /// Parses the GEOSEARCH option at argument `index`, and returns the number of values that it consumed after its keyword.
     private func readSearchOption(
-        _ form: GeoForm, _ index: Int, _ left: Int, _ sorted: SortedObject?, _ query: inout GeoQuery
+        _ form: GeoCommandVariant, _ index: Int, _ left: Int, _ sorted: SortedSetObject?,
+        _ query: inout GeoQuery
     ) throws(RedisError) -> Int {
         let word = arguments[index]
-        if word.isWord("frommember"), left >= 1, !query.hasCenter || query.isByMember {
+        if word.equalsKeyword("frommember"), left >= 1, !query.hasCenter || query.isByMember {
             if let sorted { query.center = try place(of: arguments[index + 1], in: sorted) }
             query.hasCenter = true
             query.isByMember = true
             return 1
         }
-        if word.isWord("fromlonlat"), left >= 2, !query.isByMember {
-            query.center = try place(index + 1)
+        if word.equalsKeyword("fromlonlat"), left >= 2, !query.isByMember {
+            query.center = try parseCoordinates(index + 1)
             query.hasCenter = true
             return 2
         }
-        if word.isWord("byradius"), left >= 2, !query.hasShape || query.isByRadius {
+        if word.equalsKeyword("byradius"), left >= 2, !query.hasShape || query.isByRadius {
             try readRadius(index + 1, &query)
             query.hasShape = true
             query.isByRadius = true
             return 2
         }
-        if word.isWord("bybox"), left >= 3, !query.isByRadius {
+        if word.equalsKeyword("bybox"), left >= 3, !query.isByRadius {
             try readBox(index + 1, &query)
             query.hasShape = true
             return 3
         }
-        guard word.isWord("storedist"), form.contains(.stores) else { throw .syntax }
+        guard word.equalsKeyword("storedist"), form.contains(.stores) else { throw .syntax }
         query.storesDistance = true
         return 0
     }
 
-    private func check(_ form: GeoForm, _ query: GeoQuery) throws(RedisError) {
-        if query.target != nil, query.options > 0 {
+    private func validateGeoQuery(_ form: GeoCommandVariant, _ query: GeoQuery) throws(RedisError) {
+        if query.target != nil, query.extraReplyFieldCount > 0 {
             let name = form.contains(.stores) ? "GEOSEARCHSTORE" : "STORE option in GEORADIUS"
             throw RedisError("\(name) is not compatible with WITHDIST, WITHHASH and WITHCOORD options")
         }
@@ -189,10 +194,10 @@ extension Keyspace {
     // MARK: Results
 
     private func search(
-        _ sorted: SortedObject, _ center: Geohash.Coordinates, _ shape: GeoShape, atMost count: Int?
+        _ sorted: SortedSetObject, _ center: Geohash.Coordinates, _ shape: GeoShape, atMost count: Int?
     ) -> [GeoResult] {
         var found: [GeoResult] = []
-        for range in center.ranges(of: shape) {
+        for range in center.scoreRanges(of: shape) {
             let low = Double(range.lowerBound)
             let high = Double(range.upperBound)
             let first = sorted.tree.countBefore { score, _ in score < low }
@@ -210,10 +215,10 @@ extension Keyspace {
     }
 
     private mutating func write(_ one: GeoResult, _ query: GeoQuery) {
-        if query.options > 0 { reply.array(query.options + 1) }
+        if query.extraReplyFieldCount > 0 { reply.array(query.extraReplyFieldCount + 1) }
         reply.bulk(one.member)
         if query.tellsDistance {
-            reply.bulk(ByteString(DecimalText.fixed(one.distance / query.unit, fraction: 4)))
+            reply.bulk(ByteString(DecimalText.fixedPoint(one.distance / query.unit, fraction: 4)))
         }
         if query.tellsHash {
             reply.integer(Int(clamping: Int64(exactly: one.score.rounded(.towardZero)) ?? 0))
@@ -222,14 +227,14 @@ extension Keyspace {
     }
 
     private mutating func store(
-        _ found: [GeoResult], _ form: GeoForm, _ query: GeoQuery, under target: ByteString
+        _ found: [GeoResult], _ form: GeoCommandVariant, _ query: GeoQuery, under target: ByteString
     ) {
-        let sorted = SortedObject(hash: hash)
+        let sorted = SortedSetObject(hash: hash)
         for one in found {
             let score = query.storesDistance ? one.distance / query.unit : one.score
             sorted.set(one.member, score, limits: settings)
         }
-        if replaceWhole(.sorted(sorted), under: target, isEmpty: found.isEmpty) {
+        if storeResult(.sorted(sorted), under: target, isEmpty: found.isEmpty) {
             notify(.sorted, form.contains(.search) ? "geosearchstore" : "georadiusstore", target)
         }
         reply.integer(found.count)

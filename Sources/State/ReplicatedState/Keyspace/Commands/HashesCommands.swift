@@ -6,13 +6,13 @@ extension Keyspace {
     // MARK: Lookup
 
     /// Looks up the hash stored at `key` for a read command. Returns nil if the key doesn't exist.
-    private mutating func hashToRead(_ key: ByteString) throws(RedisError) -> HashObject? {
-        guard let index = findToRead(key) else { return nil }
+    private mutating func findHashForRead(_ key: ByteString) throws(RedisError) -> HashObject? {
+        guard let index = findForRead(key) else { return nil }
         guard case .hash(let object) = value(at: index) else { throw .wrongType }
         return object
     }
 
-    private mutating func hashToChange(
+    private mutating func findHashForWrite(
         _ key: ByteString
     ) throws(RedisError) -> (index: Int, object: HashObject)? {
         guard let index = find(key) else { return nil }
@@ -20,10 +20,10 @@ extension Keyspace {
         return (index, object)
     }
 
-    private mutating func hashToFill(
+    private mutating func findOrCreateHash(
         _ key: ByteString
     ) throws(RedisError) -> (index: Int, object: HashObject) {
-        if let found = try hashToChange(key) { return found }
+        if let found = try findHashForWrite(key) { return found }
         let object = HashObject(hash: hash)
         return (add(key, .hash(object)), object)
     }
@@ -31,54 +31,54 @@ extension Keyspace {
     // MARK: Writing
 
     mutating func setFields(repliesOK: Bool) throws(RedisError) {
-        guard arguments.count % 2 == 0 else { throw .arity(commandName) }
+        guard arguments.count % 2 == 0 else { throw .wrongArgumentCount(commandName) }
         let key = arguments[1]
-        let (index, object) = try hashToFill(key)
+        let (index, object) = try findOrCreateHash(key)
         var new = 0
         for index in stride(from: 2, to: arguments.count, by: 2) {
             let field = arguments[index]
             let value = arguments[index + 1]
             if object.set(field, value, limits: settings) { new += 1 }
-            record(.setField(stored(key), field: field, value))
+            record(.setField(mutationKey(key), field: field, value))
         }
-        changed(at: index)
+        markChanged(at: index)
         notify(.hash, "hset", key)
         if repliesOK { reply.ok() } else { reply.integer(new) }
     }
 
-    mutating func setNewField() throws(RedisError) {
+    mutating func setFieldIfAbsent() throws(RedisError) {
         let key = arguments[1]
         let field = arguments[2]
         let value = arguments[3]
-        let (index, object) = try hashToFill(key)
+        let (index, object) = try findOrCreateHash(key)
         guard object.table.index(of: field) == nil else { return reply.integer(0) }
         object.set(field, value, limits: settings)
-        record(.setField(stored(key), field: field, value))
-        changed(at: index)
+        record(.setField(mutationKey(key), field: field, value))
+        markChanged(at: index)
         notify(.hash, "hset", key)
         reply.integer(1)
     }
 
     mutating func deleteFields() throws(RedisError) {
         let key = arguments[1]
-        guard let (index, object) = try hashToChange(key) else { return reply.integer(0) }
+        guard let (index, object) = try findHashForWrite(key) else { return reply.integer(0) }
         var count = 0
         for index in 2..<arguments.count where object.remove(arguments[index]) {
-            record(.removeField(stored(key), field: arguments[index]))
+            record(.removeField(mutationKey(key), field: arguments[index]))
             count += 1
         }
         if count > 0 {
             notify(.hash, "hdel", key)
-            settle(key, at: index, isEmpty: object.table.isEmpty)
+            finishCollectionChange(key, at: index, isEmpty: object.table.isEmpty)
         }
         reply.integer(count)
     }
 
-    mutating func increaseField() throws(RedisError) {
-        let amount = try integer(3)
+    mutating func incrementField() throws(RedisError) {
+        let amount = try integerArgument(3)
         let key = arguments[1]
         let field = arguments[2]
-        let found = try hashToChange(key)
+        let found = try findHashForWrite(key)
         var old: Int64 = 0
         if let text = found?.object.table[field] {
             guard let number = text.integer else { throw RedisError("hash value is not an integer") }
@@ -86,20 +86,20 @@ extension Keyspace {
         }
         let (sum, over) = old.addingReportingOverflow(amount)
         if over { throw .overflow }
-        let (index, object) = try hashToFill(key)
+        let (index, object) = try findOrCreateHash(key)
         object.set(field, ByteString(DecimalText.bytes(of: sum)), limits: settings)
-        record(.addToField(stored(key), field: field, amount))
-        changed(at: index)
+        record(.addToField(mutationKey(key), field: field, amount))
+        markChanged(at: index)
         notify(.hash, "hincrby", key)
         reply.integer(sum)
     }
 
-    mutating func increaseFieldByFloat() throws(RedisError) {
+    mutating func incrementFieldByFloat() throws(RedisError) {
         guard let amount = ExtendedDouble(arguments[3]) else { throw .notFloat }
         guard amount.isFinite else { throw RedisError("value is NaN or Infinity") }
         let key = arguments[1]
         let field = arguments[2]
-        let found = try hashToChange(key)
+        let found = try findHashForWrite(key)
         var old = ExtendedDouble.zero
         if let text = found?.object.table[field] {
             guard let number = ExtendedDouble(text) else { throw RedisError("hash value is not a float") }
@@ -107,10 +107,10 @@ extension Keyspace {
         }
         let sum = old + amount
         guard sum.isFinite else { throw .notFinite }
-        let (index, object) = try hashToFill(key)
+        let (index, object) = try findOrCreateHash(key)
         object.set(field, sum.text, limits: settings)
-        record(.setField(stored(key), field: field, sum.text))
-        changed(at: index)
+        record(.setField(mutationKey(key), field: field, sum.text))
+        markChanged(at: index)
         notify(.hash, "hincrbyfloat", key)
         reply.bulk(sum.text)
     }
@@ -118,20 +118,20 @@ extension Keyspace {
     // MARK: Reading
 
     mutating func getField() throws(RedisError) {
-        guard let value = try hashToRead(arguments[1])?.table[arguments[2]] else { return reply.null() }
+        guard let value = try findHashForRead(arguments[1])?.table[arguments[2]] else { return reply.null() }
         reply.bulk(value)
     }
 
     mutating func getFields() throws(RedisError) {
-        let object = try hashToRead(arguments[1])
+        let object = try findHashForRead(arguments[1])
         reply.array(arguments.count - 2)
         for index in 2..<arguments.count {
             if let value = object?.table[arguments[index]] { reply.bulk(value) } else { reply.null() }
         }
     }
 
-    mutating func allFields(names: Bool, values: Bool) throws(RedisError) {
-        guard let table = try hashToRead(arguments[1])?.table else {
+    mutating func replyWithAllFields(names: Bool, values: Bool) throws(RedisError) {
+        guard let table = try findHashForRead(arguments[1])?.table else {
             return names && values ? reply.map(0) : reply.emptyArray()
         }
         if names && values { reply.map(table.count) } else { reply.array(table.count) }
@@ -142,26 +142,26 @@ extension Keyspace {
     }
 
     mutating func countFields() throws(RedisError) {
-        reply.integer(try hashToRead(arguments[1])?.table.count ?? 0)
+        reply.integer(try findHashForRead(arguments[1])?.table.count ?? 0)
     }
 
-    mutating func hasField() throws(RedisError) {
-        let has = try hashToRead(arguments[1])?.table.index(of: arguments[2]) != nil
+    mutating func replyWhetherFieldExists() throws(RedisError) {
+        let has = try findHashForRead(arguments[1])?.table.index(of: arguments[2]) != nil
         reply.integer(has ? 1 : 0)
     }
 
     mutating func fieldLength() throws(RedisError) {
-        reply.integer(try hashToRead(arguments[1])?.table[arguments[2]]?.count ?? 0)
+        reply.integer(try findHashForRead(arguments[1])?.table[arguments[2]]?.count ?? 0)
     }
 
-    mutating func anyFields() throws(RedisError) {
+    mutating func replyWithRandomFields() throws(RedisError) {
         guard arguments.count > 2 else {
-            guard let table = try hashToRead(arguments[1])?.table else { return reply.null() }
-            return reply.bulk(table[dice.below(table.count)].key)
+            guard let table = try findHashForRead(arguments[1])?.table else { return reply.null() }
+            return reply.bulk(table[dice.nextInt(table.count)].key)
         }
         let (count, withValues) = try sampleCount(option: "withvalues")
-        guard let table = try hashToRead(arguments[1])?.table else { return reply.emptyArray() }
-        let sample = sample(count, of: table.count)
+        guard let table = try findHashForRead(arguments[1])?.table else { return reply.emptyArray() }
+        let sample = randomIndices(count, of: table.count)
         if withValues, reply.isRESP3 {
             reply.array(sample.count)
         } else {
@@ -178,18 +178,18 @@ extension Keyspace {
 
     /// Parses the count of HRANDFIELD or ZRANDMEMBER, and whether `option` (WITHVALUES or WITHSCORES) follows it.
     func sampleCount(option: StaticString) throws(RedisError) -> (Int, Bool) {
-        let count = try integer(2, in: -Int64.max...Int64.max)
-        guard arguments.count <= 4, arguments.count < 4 || arguments[3].isWord(option) else {
+        let count = try integerArgument(2, in: -Int64.max...Int64.max)
+        guard arguments.count <= 4, arguments.count < 4 || arguments[3].equalsKeyword(option) else {
             throw .syntax
         }
         if arguments.count == 4, count < -(Int64.max / 2) || count > Int64.max / 2 {
             throw RedisError("value is out of range")
         }
-        return (Int(try sampleBound(count)), arguments.count == 4)
+        return (Int(try validatedSampleCount(count)), arguments.count == 4)
     }
 
     /// Rejects a very negative count, which would otherwise allow a reply of any size.
-    func sampleBound(_ count: Int64) throws(RedisError) -> Int64 {
+    func validatedSampleCount(_ count: Int64) throws(RedisError) -> Int64 {
         guard count >= -Int64(Limits.stateSampleMaximum) else {
             throw RedisError("value is out of range")
         }
@@ -197,16 +197,16 @@ extension Keyspace {
     }
 
     /// Returns random indices below `total`: up to `count` distinct ones, or `-count` with repetition if `count` is negative.
-    mutating func sample(_ count: Int, of total: Int) -> [Int] {
+    mutating func randomIndices(_ count: Int, of total: Int) -> [Int] {
         guard total > 0 else { return [] }
-        if count < 0 { return (0..<(0 - count)).map { _ in dice.below(total) } }
+        if count < 0 { return (0..<(0 - count)).map { _ in dice.nextInt(total) } }
         if count >= total { return Array(0..<total) }
         // Floyd's algorithm: every index below `total` is equally likely.
         if count < total / 4 {
             var seen = Set<Int>()
             var chosen: [Int] = []
             for last in (total - count)..<total {
-                let index = dice.below(last + 1)
+                let index = dice.nextInt(last + 1)
                 let fresh = seen.insert(index).inserted ? index : last
                 if fresh == last { seen.insert(last) }
                 chosen.append(fresh)
@@ -214,7 +214,7 @@ extension Keyspace {
             return chosen
         }
         var all = Array(0..<total)
-        for index in 0..<count { all.swapAt(index, index + dice.below(total - index)) }
+        for index in 0..<count { all.swapAt(index, index + dice.nextInt(total - index)) }
         return Array(all[..<count])
     }
 }

@@ -15,7 +15,7 @@ extension Keyspace {
     }
 
     /// Returns the HyperLogLog at item `index` for a command that may write, and converts its string to the mutable `raw` encoding.
-    private mutating func hyperLogLogToChange(_ index: Int?) throws(RedisError) -> HyperLogLog? {
+    private mutating func hyperLogLogForWrite(_ index: Int?) throws(RedisError) -> HyperLogLog? {
         guard let index, let found = try hyperLogLog(index) else { return nil }
         if case .text(let string) = value(at: index) {
             databases[selected].items[index].value.value = .raw(string)
@@ -24,13 +24,13 @@ extension Keyspace {
     }
 
     /// Returns the merged registers of the keys at the argument `positions`, and whether any of them uses the dense encoding.
-    private mutating func union(_ positions: Range<Int>) throws(RedisError) -> (
+    private mutating func mergedRegisters(_ positions: Range<Int>) throws(RedisError) -> (
         values: [UInt8], isDense: Bool
     ) {
         var values = [UInt8](repeating: 0, count: HyperLogLog.registers)
         var isDense = false
         for position in positions {
-            guard let one = try hyperLogLog(findToRead(arguments[position])) else { continue }
+            guard let one = try hyperLogLog(findForRead(arguments[position])) else { continue }
             isDense = isDense || one.isDense
             do throws(HyperLogLog.Corrupted) { try one.merge(into: &values) } catch {
                 throw Keyspace.corrupted
@@ -42,7 +42,7 @@ extension Keyspace {
     mutating func addToHyperLogLog() throws(RedisError) {
         let key = arguments[1]
         let existing = find(key)
-        var (sum, isChanged) = (try hyperLogLogToChange(existing) ?? HyperLogLog(), existing == nil)
+        var (sum, isChanged) = (try hyperLogLogForWrite(existing) ?? HyperLogLog(), existing == nil)
         var isCorrupted = false
         for index in 2..<arguments.count where !isCorrupted {
             do throws(HyperLogLog.Corrupted) {
@@ -54,8 +54,8 @@ extension Keyspace {
         }
         // Store the elements added so far, even if the value then turned out to be corrupted.
         if isChanged {
-            sum.forgetCount()
-            keep(sum, key, at: existing)
+            sum.invalidateCachedCount()
+            storeHyperLogLog(sum, key, at: existing)
         }
         if isCorrupted { throw Keyspace.corrupted }
         if isChanged { notify(.string, "pfadd", key) }
@@ -63,44 +63,44 @@ extension Keyspace {
     }
 
     /// Stores the HyperLogLog under `key`. Unlike SET, this preserves the key's expiry.
-    private mutating func keep(_ sum: HyperLogLog, _ key: ByteString, at index: Int?) {
+    private mutating func storeHyperLogLog(_ sum: HyperLogLog, _ key: ByteString, at index: Int?) {
         let bytes = ByteString(sum.bytes)
         if let index { replace(at: index, .raw(bytes)) } else { add(key, .raw(bytes)) }
-        record(.editString(stored(key), bytes))
+        record(.editString(mutationKey(key), bytes))
     }
 
     /// Implements PFCOUNT. Unlike Redis, it doesn't cache the count in the string, because that would be replicated as a write.
     mutating func countHyperLogLog() throws(RedisError) {
         if arguments.count == 2 {
-            guard let one = try hyperLogLogToChange(findToRead(arguments[1])) else {
+            guard let one = try hyperLogLogForWrite(findForRead(arguments[1])) else {
                 return reply.integer(0)
             }
-            if let count = one.rememberedCount { return reply.integer(Int(clamping: count)) }
+            if let count = one.cachedCount { return reply.integer(Int(clamping: count)) }
             var values = [UInt8](repeating: 0, count: HyperLogLog.registers)
             do throws(HyperLogLog.Corrupted) { try one.merge(into: &values) } catch {
                 throw Keyspace.corrupted
             }
             return reply.integer(Int(clamping: HyperLogLog.estimate(values)))
         }
-        let values = try union(1..<arguments.count).values
+        let values = try mergedRegisters(1..<arguments.count).values
         reply.integer(Int(clamping: HyperLogLog.estimate(values)))
     }
 
     mutating func mergeHyperLogLogs() throws(RedisError) {
-        let (values, isDense) = try union(1..<arguments.count)
+        let (values, isDense) = try mergedRegisters(1..<arguments.count)
         let key = arguments[1]
         let existing = find(key)
-        var sum = try hyperLogLogToChange(existing) ?? HyperLogLog()
+        var sum = try hyperLogLogForWrite(existing) ?? HyperLogLog()
         do throws(HyperLogLog.Corrupted) {
-            if isDense { try sum.becomeDense() }
+            if isDense { try sum.convertToDense() }
             for (number, value) in values.enumerated() where value > 0 {
-                _ = try sum.raise(number, to: value, sparseMaximum: settings.hyperLogLogSparseBytes)
+                _ = try sum.raiseRegister(number, to: value, sparseMaximum: settings.hyperLogLogSparseBytes)
             }
         } catch {
             throw Keyspace.corrupted
         }
-        sum.forgetCount()
-        keep(sum, key, at: existing)
+        sum.invalidateCachedCount()
+        storeHyperLogLog(sum, key, at: existing)
         notify(.string, "pfadd", key)
         reply.ok()
     }
@@ -109,27 +109,27 @@ extension Keyspace {
         let word = arguments[1]
         let key = arguments[2]
         let index = find(key)
-        guard var sum = try hyperLogLogToChange(index) else {
+        guard var sum = try hyperLogLogForWrite(index) else {
             throw RedisError("The specified key does not exist")
         }
         let wasDense = sum.isDense
         do throws(HyperLogLog.Corrupted) {
-            if word.isWord("getreg") || word.isWord("todense") {
-                try sum.becomeDense()
-                if !wasDense { keep(sum, key, at: index) }
+            if word.equalsKeyword("getreg") || word.equalsKeyword("todense") {
+                try sum.convertToDense()
+                if !wasDense { storeHyperLogLog(sum, key, at: index) }
             }
-            if word.isWord("getreg") {
+            if word.equalsKeyword("getreg") {
                 var values = [UInt8](repeating: 0, count: HyperLogLog.registers)
                 try sum.merge(into: &values)
                 reply.array(values.count)
                 for value in values { reply.integer(Int(value)) }
-            } else if word.isWord("todense") {
+            } else if word.equalsKeyword("todense") {
                 reply.integer(wasDense ? 0 : 1)
-            } else if word.isWord("encoding") {
+            } else if word.equalsKeyword("encoding") {
                 reply.simple(wasDense ? "dense" : "sparse")
-            } else if word.isWord("decode") {
+            } else if word.equalsKeyword("decode") {
                 if wasDense { return reply.error("ERR HLL encoding is not sparse") }
-                reply.bulk(sum.decoded())
+                reply.bulk(sum.sparseRunsDescription())
             } else {
                 reply.error(ByteString(Array("ERR Unknown PFDEBUG subcommand '".utf8) + word.bytes + [39]))
             }

@@ -12,7 +12,7 @@ extension Keyspace {
         reply.integer(count)
     }
 
-    mutating func countExisting() {
+    mutating func countExistingKeys() {
         var count = 0
         for index in 1..<arguments.count {
             guard find(arguments[index]) != nil else {
@@ -27,11 +27,11 @@ extension Keyspace {
 
     mutating func touchKeys() {
         var count = 0
-        for index in 1..<arguments.count where findToRead(arguments[index]) != nil { count += 1 }
+        for index in 1..<arguments.count where findForRead(arguments[index]) != nil { count += 1 }
         reply.integer(count)
     }
 
-    mutating func type() {
+    mutating func replyWithKeyType() {
         guard let index = find(arguments[1]) else {
             notify(.missed, "keymiss", arguments[1])
             return reply.simple("none")
@@ -39,7 +39,7 @@ extension Keyspace {
         reply.simple(value(at: index).kind.name)
     }
 
-    mutating func keys() {
+    mutating func replyWithMatchingKeys() {
         let pattern = GlobPattern(arguments[1])
         let items = databases[selected].items
         var found: [ByteString] = []
@@ -52,9 +52,9 @@ extension Keyspace {
         for key in found { reply.bulk(key) }
     }
 
-    mutating func anyKey() {
+    mutating func replyWithRandomKey() {
         while databases[selected].items.count > 0 {
-            let index = dice.below(databases[selected].items.count)
+            let index = dice.nextInt(databases[selected].items.count)
             let key = databases[selected].items[index].key
             if find(key) != nil { return reply.bulk(key) }
         }
@@ -81,9 +81,9 @@ extension Keyspace {
     private mutating func move(_ source: ByteString, at index: Int, to target: ByteString, in database: Int) {
         let home = selected
         let expiry = item(at: index).expiry
-        let name = stored(source)
+        let name = mutationKey(source)
         // A large value is recorded as a copy of its source, which is deleted afterwards.
-        let isCopied = recordsAsOne(value(at: index).pieces)
+        let isCopied = shouldRecordAsLargeChange(value(at: index).storedElementCount)
         let value = remove(source, at: index, as: isCopied ? nil : .delete(name))
         selected = database
         put(value, under: target, expiry: expiry, from: name)
@@ -99,20 +99,20 @@ extension Keyspace {
         from source: ByteString? = nil
     ) {
         let index = add(key, value, isNew: isNew)
-        if let source, recordsAsOne(value.pieces) {
-            recordCopy(of: value, from: source, to: stored(key))
+        if let source, shouldRecordAsLargeChange(value.storedElementCount) {
+            recordCopy(of: value, from: source, to: mutationKey(key))
         } else if isRecording {
-            recordWhole(value, under: stored(key))
+            recordFullValue(value, under: mutationKey(key))
         }
         setExpiry(key, at: index, expiry)
         switch value.kind {
-        case .list, .sorted, .stream: noteReady(key)
+        case .list, .sorted, .stream: markKeyReady(key)
         case .string, .hash, .set: break
         }
     }
 
     /// Records the mutations that create this value from scratch.
-    mutating func recordWhole(_ value: Value, under key: ByteString) {
+    mutating func recordFullValue(_ value: Value, under key: ByteString) {
         switch value {
         case .integer, .text, .raw: record(.setString(key, value.string ?? .empty))
         case .list(let list):
@@ -121,16 +121,17 @@ extension Keyspace {
             for index in 0..<hash.table.count {
                 record(.setField(key, field: hash.table[index].key, hash.table[index].value))
             }
-        case .set(let set): set.visit { record(.addMember(key, $0)) }
+        case .set(let set): set.forEachMember { record(.addMember(key, $0)) }
         case .sorted(let sorted):
             for index in 0..<sorted.table.count {
                 record(.setScore(key, member: sorted.table[index].key, sorted.table[index].value))
             }
         case .stream(let stream):
             for index in 0..<stream.count {
-                record(.setEntry(key, id: stream[index].id.bytes, StreamWords.packed(stream[index].words)))
+                record(
+                    .setEntry(key, id: stream[index].id.bytes, StreamEntryCoding.packed(stream[index].words)))
             }
-            for mutation in stream.beyondEntries(of: key) { record(mutation) }
+            for mutation in stream.metadataMutations(of: key) { record(mutation) }
         }
     }
 
@@ -142,10 +143,10 @@ extension Keyspace {
         var database = home
         var position = 3
         while position < arguments.count {
-            if arguments[position].isWord("replace") {
+            if arguments[position].equalsKeyword("replace") {
                 replaces = true
-            } else if arguments[position].isWord("db"), position + 1 < arguments.count {
-                database = try self.database(position + 1)
+            } else if arguments[position].equalsKeyword("db"), position + 1 < arguments.count {
+                database = try self.databaseArgument(position + 1)
                 position += 1
             } else {
                 throw .syntax
@@ -153,7 +154,7 @@ extension Keyspace {
             position += 1
         }
         if database == home, source == target { throw .sameObject }
-        guard let index = findToRead(source) else { return reply.integer(0) }
+        guard let index = findForRead(source) else { return reply.integer(0) }
         let value = value(at: index)
         let expiry = item(at: index).expiry
         selected = database
@@ -162,7 +163,7 @@ extension Keyspace {
             guard replaces else { return reply.integer(0) }
             delete(target)
         }
-        put(value.copied(), under: target, expiry: expiry, from: Keyspace.stored(source, in: home))
+        put(value.copied(), under: target, expiry: expiry, from: Keyspace.mutationKey(source, in: home))
         notify(.generic, "copy_to", target)
         reply.integer(1)
     }
@@ -170,7 +171,7 @@ extension Keyspace {
     mutating func move() throws(RedisError) {
         let key = arguments[1]
         let home = selected
-        let database = try self.database(2)
+        let database = try self.databaseArgument(2)
         if database == home { throw .sameObject }
         guard let index = find(key) else { return reply.integer(0) }
         selected = database
@@ -185,14 +186,14 @@ extension Keyspace {
         reply.integer(1)
     }
 
-    mutating func object() throws(RedisError) {
+    mutating func runObjectCommand() throws(RedisError) {
         guard let index = find(arguments[2]) else { return reply.null() }
-        if arguments[1].isWord("encoding") {
+        if arguments[1].equalsKeyword("encoding") {
             reply.bulk(value(at: index).encoding)
-        } else if arguments[1].isWord("refcount") {
+        } else if arguments[1].equalsKeyword("refcount") {
             reply.integer(1)
-        } else if arguments[1].isWord("idletime") {
-            reply.integer(max(now / 1000 - item(at: index).touched, 0))
+        } else if arguments[1].equalsKeyword("idletime") {
+            reply.integer(max(now / 1000 - item(at: index).lastAccessSecond, 0))
         } else {
             throw RedisError(
                 "An LFU maxmemory policy is not selected, access frequency not tracked. Please note that "
@@ -204,8 +205,8 @@ extension Keyspace {
     /// Implements MEMORY USAGE: replies with the key's contribution to the keyspace's memory footprint.
     mutating func memoryUsage() throws(RedisError) {
         if arguments.count > 3 {
-            guard arguments.count == 5, arguments[3].isWord("samples") else { throw .syntax }
-            guard try integer(4) >= 0 else { throw .syntax }
+            guard arguments.count == 5, arguments[3].equalsKeyword("samples") else { throw .syntax }
+            guard try integerArgument(4) >= 0 else { throw .syntax }
         }
         guard let index = find(arguments[2]) else { return reply.null() }
         reply.integer(item(at: index).footprint)
@@ -231,7 +232,7 @@ extension Keyspace {
             } else if isRecording {
                 recordFlush(of: selected)
             }
-            clearSelected()
+            clearSelectedDatabase()
         }
         reply.ok()
     }
@@ -240,9 +241,9 @@ extension Keyspace {
     mutating func recordFlush(of database: Int) {
         let items = databases[database].items
         let change = LargeChange(.flush(database: database)) {
-            items.entries.map { .delete(Keyspace.stored($0.key, in: database)) }
+            items.entries.map { .delete(Keyspace.mutationKey($0.key, in: database)) }
         }
-        if recordsAsOne(items.count) {
+        if shouldRecordAsLargeChange(items.count) {
             record(change, elements: items.count)
         } else {
             for mutation in change.mutations() { record(mutation) }
@@ -250,7 +251,7 @@ extension Keyspace {
     }
 
     private static func isFlushMode(_ word: ByteString) -> Bool {
-        word.isWord("sync") || word.isWord("async")
+        word.equalsKeyword("sync") || word.equalsKeyword("async")
     }
 
     mutating func swapDatabases() throws(RedisError) {
@@ -263,11 +264,11 @@ extension Keyspace {
         guard first >= 0, second >= 0, first < Limits.stateDatabases, second < Limits.stateDatabases else {
             throw .badDatabase
         }
-        if first != second { exchange(Int(first), Int(second)) }
+        if first != second { swapDatabaseContents(Int(first), Int(second)) }
         reply.ok()
     }
 
-    private mutating func exchange(_ a: Int, _ b: Int) {
+    private mutating func swapDatabaseContents(_ a: Int, _ b: Int) {
         let home = selected
         let items = databases[a].items
         let expiries = databases[a].expiries
@@ -281,8 +282,8 @@ extension Keyspace {
             let items = databases[to].items
             for index in 0..<items.count {
                 let key = items[index].key
-                if databases[from].items.index(of: key) == nil { record(.delete(stored(key))) }
-                changed(key)
+                if databases[from].items.index(of: key) == nil { record(.delete(mutationKey(key))) }
+                markChanged(key)
             }
         }
         for database in [a, b] {
@@ -291,14 +292,14 @@ extension Keyspace {
             for index in 0..<items.count {
                 let key = items[index].key
                 let item = items[index].value
-                record(.delete(stored(key)))
-                recordWhole(item.value, under: stored(key))
+                record(.delete(mutationKey(key)))
+                recordFullValue(item.value, under: mutationKey(key))
                 if item.expiry != Item.never {
-                    record(.setExpiry(stored(key), WallTime(milliseconds: item.expiry)))
+                    record(.setExpiry(mutationKey(key), WallTime(milliseconds: item.expiry)))
                 }
-                changed(key)
+                markChanged(key)
             }
-            noteAllReady()
+            markAllBlockedKeysReady()
         }
         selected = home
     }

@@ -1,22 +1,22 @@
 // LMOVE, LMPOP and the blocking list commands (Redis's t_list.c and blocked.c).
 
 extension Keyspace {
-    func listEnd(_ index: Int) throws(RedisError) -> ListEnd {
-        if arguments[index].isWord("left") { return .left }
-        if arguments[index].isWord("right") { return .right }
+    func parseListEnd(_ index: Int) throws(RedisError) -> ListEnd {
+        if arguments[index].equalsKeyword("left") { return .left }
+        if arguments[index].equalsKeyword("right") { return .right }
         throw .syntax
     }
 
     // MARK: Moving
 
     mutating func moveElement() throws(RedisError) {
-        let from = try listEnd(3)
-        let to = try listEnd(4)
+        let from = try parseListEnd(3)
+        let to = try parseListEnd(4)
         try moveElement(from: from, to: to)
     }
 
     mutating func moveElement(from: ListEnd, to: ListEnd) throws(RedisError) {
-        guard try listToChange(arguments[1]) != nil else { return reply.null() }
+        guard try findListForWrite(arguments[1]) != nil else { return reply.null() }
         try move(arguments[1], from, to: arguments[2], to)
     }
 
@@ -25,88 +25,88 @@ extension Keyspace {
         _ source: ByteString, _ from: ListEnd, to destination: ByteString, _ to: ListEnd
     ) throws(RedisError) {
         // Look up the destination first: that removes it if it has expired, which shifts indices.
-        _ = try listToChange(destination)
-        guard let (index, object) = try listToChange(source) else { return reply.null() }
+        _ = try findListForWrite(destination)
+        guard let (index, object) = try findListForWrite(source) else { return reply.null() }
         if source == destination {
             // Rotate in place, so that the key is never deleted as empty and retains its expiry.
             let last = object.ring.count - 1
             let element = from == .left ? object.ring.popFirst() : object.ring.popLast()
             if to == .left { object.ring.prepend(element) } else { object.ring.append(element) }
             if last > 0 {
-                record(.removeElements(stored(source), index: from == .left ? 0 : last, count: 1))
-                record(.insertElements(stored(source), index: to == .left ? 0 : last, [element]))
+                record(.removeElements(mutationKey(source), index: from == .left ? 0 : last, count: 1))
+                record(.insertElements(mutationKey(source), index: to == .left ? 0 : last, [element]))
             }
-            changed(at: index)
-            noteReady(source)
+            markChanged(at: index)
+            markKeyReady(source)
             notifyPush(source, to)
             notifyPop(source, from)
             return reply.bulk(element)
         }
-        let element = take(source, object, from)
+        let element = popKeepingEmptyList(source, object, from)
         try push(element, to: destination, to)
         notifyPop(source, from)
         if let index = databases[selected].items.index(of: source) {
-            settle(source, at: index, isEmpty: object.ring.isEmpty)
+            finishCollectionChange(source, at: index, isEmpty: object.ring.isEmpty)
         }
         reply.bulk(element)
     }
 
-    mutating func waitToMove(from: ListEnd, to: ListEnd, timeout: Int64) throws(RedisError) {
-        if try listToChange(arguments[1]) != nil { return try moveElement(from: from, to: to) }
+    mutating func blockingMove(from: ListEnd, to: ListEnd, timeout: Int64) throws(RedisError) {
+        if try findListForWrite(arguments[1]) != nil { return try moveElement(from: from, to: to) }
         guard mayWait else { return reply.null() }
-        wait = Wait(
+        wait = BlockingCondition(
             keys: [arguments[1]], purpose: .move(from: from, to: to, destination: arguments[2]),
             timeout: timeout)
     }
 
-    mutating func waitToMove() throws(RedisError) {
-        let from = try listEnd(3)
-        let to = try listEnd(4)
-        try waitToMove(from: from, to: to, timeout: try timeout(5))
+    mutating func blockingMove() throws(RedisError) {
+        let from = try parseListEnd(3)
+        let to = try parseListEnd(4)
+        try blockingMove(from: from, to: to, timeout: try timeoutArgument(5))
     }
 
-    mutating func waitToMoveRightLeft() throws(RedisError) {
-        try waitToMove(from: .right, to: .left, timeout: try timeout(3))
+    mutating func blockingPopRightPushLeft() throws(RedisError) {
+        try blockingMove(from: .right, to: .left, timeout: try timeoutArgument(3))
     }
 
     // MARK: Popping from the first non-empty list
 
-    mutating func waitToPop(_ end: ListEnd) throws(RedisError) {
-        let timeout = try timeout(arguments.count - 1)
+    mutating func blockingPop(_ end: ListEnd) throws(RedisError) {
+        let timeout = try timeoutArgument(arguments.count - 1)
         let keys = Array(arguments[1..<arguments.count - 1])
         for key in keys {
-            guard let (index, object) = try listToChange(key) else { continue }
+            guard let (index, object) = try findListForWrite(key) else { continue }
             reply.array(2)
             reply.bulk(key)
             return reply.bulk(pop(key, at: index, object, end))
         }
         guard mayWait else { return reply.nullArray() }
-        wait = Wait(keys: keys, purpose: .pop(from: end), timeout: timeout)
+        wait = BlockingCondition(keys: keys, purpose: .pop(from: end), timeout: timeout)
     }
 
     /// Implements LMPOP and BLMPOP. `first` is the index of the `numkeys` argument, which is 2 for BLMPOP.
-    mutating func popFromFirst(countAt first: Int) throws(RedisError) {
-        let number = try count(first, atLeast: 1, or: "numkeys should be greater than 0")
+    mutating func popFromFirstNonEmptyList(countAt first: Int) throws(RedisError) {
+        let number = try countArgument(first, atLeast: 1, or: "numkeys should be greater than 0")
         guard number < arguments.count, first + number + 1 < arguments.count else { throw .syntax }
-        let end = try listEnd(first + number + 1)
-        let wanted = try popCount(from: first + number + 2)
-        let timeout = first == 2 ? try timeout(1) : 0
+        let end = try parseListEnd(first + number + 1)
+        let wanted = try parsePopCount(from: first + number + 2)
+        let timeout = first == 2 ? try timeoutArgument(1) : 0
         let keys = Array(arguments[first + 1...first + number])
         for key in keys {
-            guard let (index, object) = try listToChange(key) else { continue }
+            guard let (index, object) = try findListForWrite(key) else { continue }
             reply.array(2)
             reply.bulk(key)
             return popMany(key, at: index, object, end, wanted)
         }
         guard first == 2, mayWait else { return reply.nullArray() }
-        wait = Wait(keys: keys, purpose: .popMany(from: end, count: wanted), timeout: timeout)
+        wait = BlockingCondition(keys: keys, purpose: .popMany(from: end, count: wanted), timeout: timeout)
     }
 
     /// Parses the optional `COUNT n` at the end of LMPOP and ZMPOP. The default is 1.
-    func popCount(from start: Int) throws(RedisError) -> Int {
+    func parsePopCount(from start: Int) throws(RedisError) -> Int {
         guard start < arguments.count else { return 1 }
-        guard arguments[start].isWord("count"), start + 1 < arguments.count else { throw .syntax }
-        let count = try count(start + 1, atLeast: 1, or: "count should be greater than 0")
+        guard arguments[start].equalsKeyword("count"), start + 1 < arguments.count else { throw .syntax }
+        let count = try countArgument(start + 1, atLeast: 1, or: "count should be greater than 0")
         guard start + 2 == arguments.count else { throw .syntax }
         return count
     }
@@ -114,8 +114,8 @@ extension Keyspace {
     // MARK: Serving blocked clients
 
     /// Serves a blocked command from `key`, and writes the reply. Returns false if the key has nothing for it yet.
-    mutating func serve(_ purpose: Wait.Purpose, from key: ByteString) -> Bool {
-        if case .readGroup(let read) = purpose { return serve(read, from: key) }
+    mutating func serveBlockedCommand(_ purpose: BlockingCondition.Purpose, from key: ByteString) -> Bool {
+        if case .readGroup(let read) = purpose { return serveBlockedRead(read, from: key) }
         guard let index = find(key) else { return false }
         switch (purpose, value(at: index)) {
         case (.pop(let end), .list(let object)):
@@ -142,7 +142,7 @@ extension Keyspace {
             reply.array(min(count, object.count))
             popScores(key, at: index, object, highest: highest, count: count, nested: true)
         case (.read(let after, let count), .stream(let object)):
-            return serve(object, of: key, after: after[key] ?? .least, count: count)
+            return serveBlockedRead(object, of: key, after: after[key] ?? .least, count: count)
         default: return false
         }
         return true

@@ -1,13 +1,13 @@
 // Lists (t_list.c), except for the blocking commands.
 
 extension Keyspace {
-    private mutating func listToRead(_ key: ByteString) throws(RedisError) -> ListObject? {
-        guard let index = findToRead(key) else { return nil }
+    private mutating func findListForRead(_ key: ByteString) throws(RedisError) -> ListObject? {
+        guard let index = findForRead(key) else { return nil }
         guard case .list(let object) = value(at: index) else { throw .wrongType }
         return object
     }
 
-    mutating func listToChange(
+    mutating func findListForWrite(
         _ key: ByteString
     ) throws(RedisError) -> (index: Int, object: ListObject)? {
         guard let index = find(key) else { return nil }
@@ -19,7 +19,7 @@ extension Keyspace {
 
     mutating func push(_ end: ListEnd, onlyExisting: Bool) throws(RedisError) {
         let key = arguments[1]
-        var found = try listToChange(key)
+        var found = try findListForWrite(key)
         if found == nil {
             if onlyExisting { return reply.integer(0) }
             let object = ListObject()
@@ -41,26 +41,26 @@ extension Keyspace {
             for step in 2..<arguments.count {
                 elements.append(arguments[end == .left ? arguments.count + 1 - step : step])
             }
-            record(.insertElements(stored(key), index: end == .left ? 0 : first, elements))
+            record(.insertElements(mutationKey(key), index: end == .left ? 0 : first, elements))
         }
-        changed(at: index)
-        noteReady(key)
+        markChanged(at: index)
+        markKeyReady(key)
         notifyPush(key, end)
         reply.integer(object.ring.count)
     }
 
     /// Pushes one element, creating the list if it doesn't exist.
     mutating func push(_ element: ByteString, to key: ByteString, _ end: ListEnd) throws(RedisError) {
-        var found = try listToChange(key)
+        var found = try findListForWrite(key)
         if found == nil {
             let object = ListObject()
             found = (add(key, .list(object)), object)
         }
         guard let (index, object) = found else { return }
-        record(.insertElements(stored(key), index: end == .left ? 0 : object.ring.count, [element]))
+        record(.insertElements(mutationKey(key), index: end == .left ? 0 : object.ring.count, [element]))
         if end == .left { object.ring.prepend(element) } else { object.ring.append(element) }
-        changed(at: index)
-        noteReady(key)
+        markChanged(at: index)
+        markKeyReady(key)
         notifyPush(key, end)
     }
 
@@ -74,16 +74,16 @@ extension Keyspace {
 
     /// Pops one element from a non-empty list, and deletes the key if the list becomes empty.
     mutating func pop(_ key: ByteString, at index: Int, _ object: ListObject, _ end: ListEnd) -> ByteString {
-        let element = take(key, object, end)
+        let element = popKeepingEmptyList(key, object, end)
         notifyPop(key, end)
-        settle(key, at: index, isEmpty: object.ring.isEmpty)
+        finishCollectionChange(key, at: index, isEmpty: object.ring.isEmpty)
         return element
     }
 
-    /// Pops one element, but leaves an emptied list in place until the caller calls `settle`.
-    mutating func take(_ key: ByteString, _ object: ListObject, _ end: ListEnd) -> ByteString {
+    /// Pops one element, but leaves an emptied list in place until the caller calls `finishCollectionChange`.
+    mutating func popKeepingEmptyList(_ key: ByteString, _ object: ListObject, _ end: ListEnd) -> ByteString {
         record(
-            .removeElements(stored(key), index: end == .left ? 0 : object.ring.count - 1, count: 1))
+            .removeElements(mutationKey(key), index: end == .left ? 0 : object.ring.count - 1, count: 1))
         return end == .left ? object.ring.popFirst() : object.ring.popLast()
     }
 
@@ -93,52 +93,52 @@ extension Keyspace {
     ) {
         let taken = min(count, object.ring.count)
         let first = end == .left ? 0 : object.ring.count - taken
-        record(.removeElements(stored(key), index: first, count: taken))
+        record(.removeElements(mutationKey(key), index: first, count: taken))
         reply.array(taken)
         for _ in 0..<taken { reply.bulk(end == .left ? object.ring.popFirst() : object.ring.popLast()) }
         notifyPop(key, end)
-        settle(key, at: index, isEmpty: object.ring.isEmpty)
+        finishCollectionChange(key, at: index, isEmpty: object.ring.isEmpty)
     }
 
     mutating func pop(_ end: ListEnd) throws(RedisError) {
-        guard arguments.count <= 3 else { throw .arity(commandName) }
-        let count = arguments.count == 3 ? Int(try positive(2)) : nil
-        guard let (index, object) = try listToChange(arguments[1]) else {
+        guard arguments.count <= 3 else { throw .wrongArgumentCount(commandName) }
+        let count = arguments.count == 3 ? Int(try nonNegativeArgument(2)) : nil
+        guard let (index, object) = try findListForWrite(arguments[1]) else {
             return count == nil ? reply.null() : reply.nullArray()
         }
         guard let count else { return reply.bulk(pop(arguments[1], at: index, object, end)) }
         if count == 0 { return reply.emptyArray() }
-        if defers(touching: min(count, object.ring.count) / 4) { return }
+        if deferIfLarge(touching: min(count, object.ring.count) / 4) { return }
         popMany(arguments[1], at: index, object, end, count)
     }
 
     // MARK: Reading
 
     mutating func listLength() throws(RedisError) {
-        reply.integer(try listToRead(arguments[1])?.ring.count ?? 0)
+        reply.integer(try findListForRead(arguments[1])?.ring.count ?? 0)
     }
 
-    mutating func elementAt() throws(RedisError) {
-        guard let object = try listToRead(arguments[1]) else { return reply.null() }
-        var position = try integer(2)
+    mutating func replyWithListElement() throws(RedisError) {
+        guard let object = try findListForRead(arguments[1]) else { return reply.null() }
+        var position = try integerArgument(2)
         if position < 0 { position = position &+ Int64(object.ring.count) }
         guard position >= 0, position < object.ring.count else { return reply.null() }
         reply.bulk(object.ring[Int(position)])
     }
 
-    mutating func elementRange() throws(RedisError) {
-        let start = try integer(2)
-        let end = try integer(3)
-        guard let object = try listToRead(arguments[1]),
-            let range = Keyspace.range(start, end, count: object.ring.count)
+    mutating func replyWithListRange() throws(RedisError) {
+        let start = try integerArgument(2)
+        let end = try integerArgument(3)
+        guard let object = try findListForRead(arguments[1]),
+            let range = Keyspace.clampedRange(start, end, count: object.ring.count)
         else { return reply.emptyArray() }
         reply.array(range.count)
         for position in range { reply.bulk(object.ring[position]) }
     }
 
-    mutating func position() throws(RedisError) {
+    mutating func replyWithListPositions() throws(RedisError) {
         let options = try positionOptions()
-        guard let object = try listToRead(arguments[1]) else {
+        guard let object = try findListForRead(arguments[1]) else {
             return options.count == nil ? reply.null() : reply.emptyArray()
         }
         let ring = object.ring
@@ -169,17 +169,17 @@ extension Keyspace {
         var position = 3
         while position < arguments.count {
             guard position + 1 < arguments.count else { throw .syntax }
-            if arguments[position].isWord("rank") {
-                rank = try integer(position + 1)
+            if arguments[position].equalsKeyword("rank") {
+                rank = try integerArgument(position + 1)
                 guard rank != 0 else {
                     throw RedisError(
                         "RANK can't be zero: use 1 to start from the first match, 2 from the second ... or "
                             + "use negative to start from the end of the list")
                 }
-            } else if arguments[position].isWord("count") {
-                count = try rangedCount(position + 1, or: "COUNT can't be negative")
-            } else if arguments[position].isWord("maxlen") {
-                longest = try rangedCount(position + 1, or: "MAXLEN can't be negative")
+            } else if arguments[position].equalsKeyword("count") {
+                count = try parseNonNegativeCount(position + 1, or: "COUNT can't be negative")
+            } else if arguments[position].equalsKeyword("maxlen") {
+                longest = try parseNonNegativeCount(position + 1, or: "MAXLEN can't be negative")
             } else {
                 throw .syntax
             }
@@ -188,49 +188,49 @@ extension Keyspace {
         return (rank, count, longest)
     }
 
-    private func rangedCount(_ index: Int, or error: String) throws(RedisError) -> Int64 {
-        Int64(try count(index, atLeast: 0, or: error))
+    private func parseNonNegativeCount(_ index: Int, or error: String) throws(RedisError) -> Int64 {
+        Int64(try countArgument(index, atLeast: 0, or: error))
     }
 
     // MARK: Modifying lists
 
     mutating func setElement() throws(RedisError) {
         let key = arguments[1]
-        guard let (index, object) = try listToChange(key) else { throw .noKey }
-        var position = try integer(2)
+        guard let (index, object) = try findListForWrite(key) else { throw .noKey }
+        var position = try integerArgument(2)
         if position < 0 { position = position &+ Int64(object.ring.count) }
         guard position >= 0, position < object.ring.count else { throw .outOfRange }
         object.ring[Int(position)] = arguments[3]
-        record(.setElement(stored(key), index: Int(position), arguments[3]))
-        changed(at: index)
+        record(.setElement(mutationKey(key), index: Int(position), arguments[3]))
+        markChanged(at: index)
         notify(.list, "lset", key)
         reply.ok()
     }
 
     mutating func insertElement() throws(RedisError) {
-        let isAfter = arguments[2].isWord("after")
-        guard isAfter || arguments[2].isWord("before") else { throw .syntax }
+        let isAfter = arguments[2].equalsKeyword("after")
+        guard isAfter || arguments[2].equalsKeyword("before") else { throw .syntax }
         let key = arguments[1]
-        guard let (index, object) = try listToChange(key) else { return reply.integer(0) }
+        guard let (index, object) = try findListForWrite(key) else { return reply.integer(0) }
         let pivot = arguments[3]
         guard let position = (0..<object.ring.count).first(where: { object.ring[$0] == pivot }) else {
             return reply.integer(-1)
         }
         let target = isAfter ? position + 1 : position
         object.ring.insert(arguments[4], at: target)
-        record(.insertElements(stored(key), index: target, [arguments[4]]))
-        changed(at: index)
+        record(.insertElements(mutationKey(key), index: target, [arguments[4]]))
+        markChanged(at: index)
         notify(.list, "linsert", key)
         reply.integer(object.ring.count)
     }
 
     mutating func removeElements() throws(RedisError) {
-        let wanted = try integer(2)
+        let wanted = try integerArgument(2)
         let key = arguments[1]
         let element = arguments[3]
-        guard let (index, object) = try listToChange(key) else { return reply.integer(0) }
+        guard let (index, object) = try findListForWrite(key) else { return reply.integer(0) }
         // Estimate the cost: comparing an element is far cheaper than removing it, and a queue's LREM with a count stops early.
-        if defers(
+        if deferIfLarge(
             touching: wanted == 0
                 ? object.ring.count / 32 : min(Int(clamping: wanted.magnitude), object.ring.count))
         {
@@ -249,11 +249,11 @@ extension Keyspace {
         for step in positions.indices {
             let position = positions[wanted < 0 ? step : positions.count - 1 - step]
             object.ring.remove(position..<position + 1)
-            record(.removeElements(stored(key), index: position, count: 1))
+            record(.removeElements(mutationKey(key), index: position, count: 1))
         }
         if !positions.isEmpty {
             notify(.list, "lrem", key)
-            settle(key, at: index, isEmpty: object.ring.isEmpty)
+            finishCollectionChange(key, at: index, isEmpty: object.ring.isEmpty)
         }
         reply.integer(positions.count)
     }
@@ -261,26 +261,26 @@ extension Keyspace {
     /// Removes a range of elements from `list` without recording a mutation.
     mutating func remove(_ range: Range<Int>, of list: ListObject) {
         let pages = list.ring.remove(range)
-        discard(pages, elements: range.count)
+        freeInBackgroundIfLarge(pages, elements: range.count)
     }
 
-    mutating func trim() throws(RedisError) {
-        let start = try integer(2)
-        let end = try integer(3)
+    mutating func trimList() throws(RedisError) {
+        let start = try integerArgument(2)
+        let end = try integerArgument(3)
         let key = arguments[1]
-        guard let (index, object) = try listToChange(key) else { return reply.ok() }
+        guard let (index, object) = try findListForWrite(key) else { return reply.ok() }
         let count = object.ring.count
-        let kept = Keyspace.range(start, end, count: count) ?? 0..<0
+        let kept = Keyspace.clampedRange(start, end, count: count) ?? 0..<0
         if kept.upperBound < count {
             remove(kept.upperBound..<count, of: object)
-            record(.removeElements(stored(key), index: kept.upperBound, count: count - kept.upperBound))
+            record(.removeElements(mutationKey(key), index: kept.upperBound, count: count - kept.upperBound))
         }
         if kept.lowerBound > 0 {
             remove(0..<kept.lowerBound, of: object)
-            record(.removeElements(stored(key), index: 0, count: kept.lowerBound))
+            record(.removeElements(mutationKey(key), index: 0, count: kept.lowerBound))
         }
         notify(.list, "ltrim", key)
-        settle(key, at: index, isEmpty: object.ring.isEmpty)
+        finishCollectionChange(key, at: index, isEmpty: object.ring.isEmpty)
         reply.ok()
     }
 }

@@ -9,7 +9,7 @@ extension Keyspace {
         var kind: ByteString?
     }
 
-    private func cursor(_ index: Int) throws(RedisError) -> UInt64 {
+    private func parseCursor(_ index: Int) throws(RedisError) -> UInt64 {
         let text = arguments[index].text
         // Like C's strtoul, accept a sign, and wrap a negative value around.
         let digits = text.first == "-" || text.first == "+" ? text.dropFirst() : text[...]
@@ -25,14 +25,14 @@ extension Keyspace {
         var position = start
         while position < arguments.count {
             guard position + 1 < arguments.count else { throw .syntax }
-            if arguments[position].isWord("count") {
-                let count = try integer(position + 1)
+            if arguments[position].equalsKeyword("count") {
+                let count = try integerArgument(position + 1)
                 guard count >= 1 else { throw .syntax }
                 options.count = Int(min(count, 1 << 40))
-            } else if arguments[position].isWord("match") {
+            } else if arguments[position].equalsKeyword("match") {
                 let pattern = GlobPattern(arguments[position + 1])
                 options.pattern = pattern.matchesEverything ? nil : pattern
-            } else if ofKeys, arguments[position].isWord("type") {
+            } else if ofKeys, arguments[position].equalsKeyword("type") {
                 options.kind = arguments[position + 1].lowercased
             } else {
                 throw .syntax
@@ -43,9 +43,9 @@ extension Keyspace {
     }
 
     mutating func scan() throws(RedisError) {
-        var cursor = try cursor(1)
+        var cursor = try parseCursor(1)
         let options = try scanOptions(from: 2, ofKeys: true)
-        databases[selected].items.step(16)
+        databases[selected].items.rehashStep(16)
         let items = databases[selected].items
         var found: [ByteString] = []
         var rounds = options.count &* 10
@@ -58,28 +58,28 @@ extension Keyspace {
             guard let index = find(key) else { return true }
             return options.kind.map { $0 != ByteString(value(at: index).kind.name) } ?? false
         }
-        writeScan(cursor, found)
+        replyWithScanPage(cursor, found)
     }
 
-    private mutating func writeScan(_ cursor: UInt64, _ found: [ByteString]) {
+    private mutating func replyWithScanPage(_ cursor: UInt64, _ found: [ByteString]) {
         reply.array(2)
         reply.bulk(String(cursor))
         reply.array(found.count)
         for item in found { reply.bulk(item) }
     }
 
-    private mutating func writeNothing() {
+    private mutating func replyWithEmptyScan() {
         reply.array(2)
         reply.bulk("0")
         reply.emptyArray()
     }
 
     mutating func scanHash() throws(RedisError) {
-        var cursor = try cursor(2)
-        guard let value = valueToRead(arguments[1]) else { return writeNothing() }
+        var cursor = try parseCursor(2)
+        guard let value = findValueForRead(arguments[1]) else { return replyWithEmptyScan() }
         guard case .hash(let hash) = value else { throw .wrongType }
         let options = try scanOptions(from: 3, ofKeys: false)
-        if !hash.isListpack { hash.step() }
+        if !hash.isListpack { hash.rehashStep() }
         let table = hash.table
         var found: [ByteString] = []
         func take(_ index: Int) {
@@ -101,12 +101,12 @@ extension Keyspace {
                 rounds -= 1
             } while cursor != 0 && rounds > 0 && seen < options.count
         }
-        writeScan(cursor, found)
+        replyWithScanPage(cursor, found)
     }
 
     mutating func scanSet() throws(RedisError) {
-        var cursor = try cursor(2)
-        guard let value = valueToRead(arguments[1]) else { return writeNothing() }
+        var cursor = try parseCursor(2)
+        guard let value = findValueForRead(arguments[1]) else { return replyWithEmptyScan() }
         guard case .set(let set) = value else { throw .wrongType }
         let options = try scanOptions(from: 3, ofKeys: false)
         var found: [ByteString] = []
@@ -119,22 +119,22 @@ extension Keyspace {
             }
             rounds -= 1
         } while cursor != 0 && rounds > 0 && seen < options.count
-        writeScan(cursor, found)
+        replyWithScanPage(cursor, found)
     }
 
-    mutating func scanSorted() throws(RedisError) {
-        var cursor = try cursor(2)
-        guard let value = valueToRead(arguments[1]) else { return writeNothing() }
+    mutating func scanSortedSet() throws(RedisError) {
+        var cursor = try parseCursor(2)
+        guard let value = findValueForRead(arguments[1]) else { return replyWithEmptyScan() }
         guard case .sorted(let sorted) = value else { throw .wrongType }
         let options = try scanOptions(from: 3, ofKeys: false)
-        if !sorted.isListpack { sorted.step() }
+        if !sorted.isListpack { sorted.rehashStep() }
         let table = sorted.table
         var found: [ByteString] = []
         func take(_ member: ByteString, _ score: Double) {
             if let pattern = options.pattern, !pattern.matches(member) { return }
             found.append(member)
             found.append(
-                sorted.isListpack ? Keyspace.compactScore(score) : ByteString(DecimalText.score(score)))
+                sorted.isListpack ? Keyspace.compactScore(score) : ByteString(DecimalText.formatScore(score)))
         }
         if sorted.isListpack {
             sorted.tree.forEach(in: 0..<sorted.count) { take($1, $0) }
@@ -150,13 +150,13 @@ extension Keyspace {
                 rounds -= 1
             } while cursor != 0 && rounds > 0 && seen < options.count
         }
-        writeScan(cursor, found)
+        replyWithScanPage(cursor, found)
     }
 
     /// Formats a score as Redis's listpack encoding stores it, with whole numbers as integers.
     private static func compactScore(_ score: Double) -> ByteString {
         guard score == score.rounded(.towardZero), abs(score) < 0x1p62 else {
-            return ByteString(DecimalText.score(score))
+            return ByteString(DecimalText.formatScore(score))
         }
         return ByteString(DecimalText.bytes(of: Int64(score)))
     }

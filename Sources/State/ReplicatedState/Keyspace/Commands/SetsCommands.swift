@@ -1,13 +1,13 @@
 // Sets (t_set.c).
 
 extension Keyspace {
-    private mutating func setToRead(_ key: ByteString) throws(RedisError) -> SetObject? {
-        guard let index = findToRead(key) else { return nil }
+    private mutating func findSetForRead(_ key: ByteString) throws(RedisError) -> SetObject? {
+        guard let index = findForRead(key) else { return nil }
         guard case .set(let object) = value(at: index) else { throw .wrongType }
         return object
     }
 
-    private mutating func setToChange(
+    private mutating func findSetForWrite(
         _ key: ByteString
     ) throws(RedisError) -> (index: Int, object: SetObject)? {
         guard let index = find(key) else { return nil }
@@ -15,10 +15,10 @@ extension Keyspace {
         return (index, object)
     }
 
-    private mutating func setToFill(
+    private mutating func findOrCreateSet(
         _ key: ByteString
     ) throws(RedisError) -> (index: Int, object: SetObject) {
-        if let found = try setToChange(key) { return found }
+        if let found = try findSetForWrite(key) { return found }
         let object = SetObject(hash: hash)
         return (add(key, .set(object)), object)
     }
@@ -27,16 +27,16 @@ extension Keyspace {
 
     mutating func addMembers() throws(RedisError) {
         let key = arguments[1]
-        let (index, object) = try setToFill(key)
+        let (index, object) = try findOrCreateSet(key)
         var count = 0
         for index in 2..<arguments.count {
             let isNew = object.add(arguments[index], limits: settings)
             // Record an existing member too, since another replica may be removing it concurrently.
-            if isNew || settings.hasReplicas { record(.addMember(stored(key), arguments[index])) }
+            if isNew || settings.hasReplicas { record(.addMember(mutationKey(key), arguments[index])) }
             if isNew { count += 1 }
         }
         if count > 0 {
-            changed(at: index)
+            markChanged(at: index)
             notify(.set, "sadd", key)
         }
         reply.integer(count)
@@ -44,15 +44,15 @@ extension Keyspace {
 
     mutating func removeMembers() throws(RedisError) {
         let key = arguments[1]
-        guard let (index, object) = try setToChange(key) else { return reply.integer(0) }
+        guard let (index, object) = try findSetForWrite(key) else { return reply.integer(0) }
         var count = 0
         for index in 2..<arguments.count where object.remove(arguments[index]) {
-            record(.removeMember(stored(key), arguments[index]))
+            record(.removeMember(mutationKey(key), arguments[index]))
             count += 1
         }
         if count > 0 {
             notify(.set, "srem", key)
-            settle(key, at: index, isEmpty: object.count == 0)
+            finishCollectionChange(key, at: index, isEmpty: object.count == 0)
         }
         reply.integer(count)
     }
@@ -61,29 +61,29 @@ extension Keyspace {
         let source = arguments[1]
         let target = arguments[2]
         let member = arguments[3]
-        guard let (_, object) = try setToChange(source) else { return reply.integer(0) }
-        let other = try setToChange(target)
+        guard let (_, object) = try findSetForWrite(source) else { return reply.integer(0) }
+        let other = try findSetForWrite(target)
         if other?.object === object { return reply.integer(object.contains(member) ? 1 : 0) }
         guard object.remove(member) else { return reply.integer(0) }
-        record(.removeMember(stored(source), member))
+        record(.removeMember(mutationKey(source), member))
         notify(.set, "srem", source)
-        if let index = find(source) { settle(source, at: index, isEmpty: object.count == 0) }
-        let (index, filled) = try setToFill(target)
+        if let index = find(source) { finishCollectionChange(source, at: index, isEmpty: object.count == 0) }
+        let (index, filled) = try findOrCreateSet(target)
         if filled.add(member, limits: settings) {
-            record(.addMember(stored(target), member))
-            changed(at: index)
+            record(.addMember(mutationKey(target), member))
+            markChanged(at: index)
             notify(.set, "sadd", target)
         }
         reply.integer(1)
     }
 
-    mutating func isMember() throws(RedisError) {
-        let has = try setToRead(arguments[1])?.contains(arguments[2]) ?? false
+    mutating func replyWithMembership() throws(RedisError) {
+        let has = try findSetForRead(arguments[1])?.contains(arguments[2]) ?? false
         reply.integer(has ? 1 : 0)
     }
 
-    mutating func areMembers() throws(RedisError) {
-        let object = try setToRead(arguments[1])
+    mutating func replyWithMemberships() throws(RedisError) {
+        let object = try findSetForRead(arguments[1])
         reply.array(arguments.count - 2)
         for index in 2..<arguments.count {
             reply.integer(object?.contains(arguments[index]) == true ? 1 : 0)
@@ -91,11 +91,11 @@ extension Keyspace {
     }
 
     mutating func countMembers() throws(RedisError) {
-        reply.integer(try setToRead(arguments[1])?.count ?? 0)
+        reply.integer(try findSetForRead(arguments[1])?.count ?? 0)
     }
 
-    mutating func members() throws(RedisError) {
-        guard let object = try setToRead(arguments[1]) else { return reply.set(0) }
+    mutating func replyWithSetMembers() throws(RedisError) {
+        guard let object = try findSetForRead(arguments[1]) else { return reply.set(0) }
         write(object)
     }
 
@@ -109,43 +109,43 @@ extension Keyspace {
     mutating func popMembers() throws(RedisError) {
         guard arguments.count <= 3 else { throw .syntax }
         let key = arguments[1]
-        let count = arguments.count == 3 ? try positive(2) : nil
-        guard let (index, object) = try setToChange(key) else {
+        let count = arguments.count == 3 ? try nonNegativeArgument(2) : nil
+        guard let (index, object) = try findSetForWrite(key) else {
             return count == nil ? reply.null() : reply.set(0)
         }
         if count == 0 { return reply.set(0) }
-        if defers(touching: min(Int(count ?? 1), object.count)) { return }
+        if deferIfLarge(touching: min(Int(count ?? 1), object.count)) { return }
         if let count, count >= object.count {
             write(object)
             if object.count >= large.threshold, !settings.hasReplicas {
-                record(.delete(stored(key)))
+                record(.delete(mutationKey(key)))
             } else if isRecording {
-                object.visit { record(.removeMember(stored(key), $0)) }
+                object.forEachMember { record(.removeMember(mutationKey(key), $0)) }
             }
             notify(.set, "spop", key)
-            return settle(key, at: index, isEmpty: true)
+            return finishCollectionChange(key, at: index, isEmpty: true)
         }
         let taken = Int(count ?? 1)
         if count != nil { reply.set(taken) }
         for _ in 0..<taken {
-            let member = object[dice.below(object.count)]
+            let member = object[dice.nextInt(object.count)]
             _ = object.remove(member)
-            record(.removeMember(stored(key), member))
+            record(.removeMember(mutationKey(key), member))
             reply.bulk(member)
         }
         notify(.set, "spop", key)
-        settle(key, at: index, isEmpty: object.count == 0)
+        finishCollectionChange(key, at: index, isEmpty: object.count == 0)
     }
 
-    mutating func anyMembers() throws(RedisError) {
+    mutating func replyWithRandomMembers() throws(RedisError) {
         guard arguments.count <= 3 else { throw .syntax }
         guard arguments.count == 3 else {
-            guard let object = try setToRead(arguments[1]) else { return reply.null() }
-            return reply.bulk(object[dice.below(object.count)])
+            guard let object = try findSetForRead(arguments[1]) else { return reply.null() }
+            return reply.bulk(object[dice.nextInt(object.count)])
         }
-        let count = Int(try sampleBound(try integer(2, in: -Int64.max...Int64.max)))
-        guard let object = try setToRead(arguments[1]) else { return reply.emptyArray() }
-        let sample = sample(count, of: object.count)
+        let count = Int(try validatedSampleCount(try integerArgument(2, in: -Int64.max...Int64.max)))
+        guard let object = try findSetForRead(arguments[1]) else { return reply.emptyArray() }
+        let sample = randomIndices(count, of: object.count)
         reply.array(sample.count)
         for index in sample { reply.bulk(object[index]) }
     }
@@ -161,7 +161,7 @@ extension Keyspace {
 
     private mutating func sets(_ range: Range<Int>) throws(RedisError) -> [SetObject?] {
         var sets: [SetObject?] = []
-        for position in range { sets.append(try setToRead(arguments[position])) }
+        for position in range { sets.append(try findSetForRead(arguments[position])) }
         return sets
     }
 
@@ -170,7 +170,7 @@ extension Keyspace {
         let result = SetObject(hash: hash)
         switch operation {
         case .union:
-            for set in sets { set?.visit { _ = result.add($0, limits: settings) } }
+            for set in sets { set?.forEachMember { _ = result.add($0, limits: settings) } }
         case .intersection:
             let present = sets.compactMap { $0 }.sorted { $0.count < $1.count }
             guard present.count == sets.count, let least = present.first else { return result }
@@ -201,24 +201,28 @@ extension Keyspace {
     mutating func storeCombinedSets(_ operation: SetOperation) throws(RedisError) {
         let sets = try sets(2..<arguments.count)
         let sizes = sets.map { $0?.count ?? 0 }
-        if defers(touching: operation == .intersection ? sizes.min() ?? 0 : sizes.reduce(0, +)) { return }
+        if deferIfLarge(touching: operation == .intersection ? sizes.min() ?? 0 : sizes.reduce(0, +)) {
+            return
+        }
         let result = combined(operation, sets)
-        if replaceWhole(.set(result), under: arguments[1], isEmpty: result.count == 0) {
+        if storeResult(.set(result), under: arguments[1], isEmpty: result.count == 0) {
             notify(.set, "s\(operation.rawValue)store", arguments[1])
         }
         reply.integer(result.count)
     }
 
     mutating func countIntersection() throws(RedisError) {
-        let number = try count(1, atLeast: 1, or: "numkeys should be greater than 0")
+        let number = try countArgument(1, atLeast: 1, or: "numkeys should be greater than 0")
         guard number <= arguments.count - 2 else {
             throw RedisError("Number of keys can't be greater than number of args")
         }
         var limit = 0
         var position = 2 + number
         while position < arguments.count {
-            guard arguments[position].isWord("limit"), position + 1 < arguments.count else { throw .syntax }
-            limit = try count(position + 1, atLeast: 0, or: "LIMIT can't be negative")
+            guard arguments[position].equalsKeyword("limit"), position + 1 < arguments.count else {
+                throw .syntax
+            }
+            limit = try countArgument(position + 1, atLeast: 0, or: "LIMIT can't be negative")
             position += 2
         }
         let sets = try sets(2..<2 + number)
@@ -226,7 +230,7 @@ extension Keyspace {
     }
 
     /// Replaces the key's value with a command's result. If the result is empty, deletes the key and returns false.
-    mutating func replaceWhole(_ value: Value, under key: ByteString, isEmpty: Bool) -> Bool {
+    mutating func storeResult(_ value: Value, under key: ByteString, isEmpty: Bool) -> Bool {
         let existed = delete(key)
         if isEmpty {
             if existed { notify(.generic, "del", key) }

@@ -14,7 +14,7 @@ extension Keyspace {
         var target: ByteString?
     }
 
-    private struct Weighed {
+    private struct SortItem {
         var element: ByteString
         /// The element's original index.
         var position: Int
@@ -32,7 +32,7 @@ extension Keyspace {
             options.isAlphabetic = true
             options.by = nil
         }
-        let chosen = Keyspace.range(options.start, options.count, of: elements.count)
+        let chosen = Keyspace.limitRange(options.start, options.count, of: elements.count)
         var rows = elements
         if options.keepsOrder {
             if options.isDescending, kind != .set { rows.reverse() }
@@ -58,25 +58,27 @@ extension Keyspace {
         while position < arguments.count {
             let word = arguments[position]
             let left = arguments.count - position - 1
-            if word.isWord("asc") {
+            if word.equalsKeyword("asc") {
                 options.isDescending = false
-            } else if word.isWord("desc") {
+            } else if word.equalsKeyword("desc") {
                 options.isDescending = true
-            } else if word.isWord("alpha") {
+            } else if word.equalsKeyword("alpha") {
                 options.isAlphabetic = true
-            } else if word.isWord("limit"), left >= 2 {
-                (options.start, options.count) = (try integer(position + 1), try integer(position + 2))
+            } else if word.equalsKeyword("limit"), left >= 2 {
+                (options.start, options.count) = (
+                    try integerArgument(position + 1), try integerArgument(position + 2)
+                )
                 position += 2
-            } else if !isReadOnly, word.isWord("store"), left >= 1 {
+            } else if !isReadOnly, word.equalsKeyword("store"), left >= 1 {
                 options.target = arguments[position + 1]
                 position += 1
-            } else if word.isWord("by"), left >= 1 {
+            } else if word.equalsKeyword("by"), left >= 1 {
                 let pattern = SortPattern(arguments[position + 1])
                 options.by = pattern
                 // As in Redis, once a BY pattern without `*` has disabled sorting, a later BY doesn't enable it again.
                 if !pattern.hasStar { options.keepsOrder = true }
                 position += 1
-            } else if word.isWord("get"), left >= 1 {
+            } else if word.equalsKeyword("get"), left >= 1 {
                 options.gets.append(SortPattern(arguments[position + 1]))
                 position += 1
             } else {
@@ -90,11 +92,11 @@ extension Keyspace {
     private mutating func elementsToSort(
         _ options: SortOptions
     ) throws(RedisError) -> ([ByteString], Value.Kind) {
-        guard let value = valueToRead(arguments[1]) else { return ([], .list) }
+        guard let value = findValueForRead(arguments[1]) else { return ([], .list) }
         var elements: [ByteString] = []
         switch value {
         case .list(let list): for index in 0..<list.ring.count { elements.append(list.ring[index]) }
-        case .set(let set): set.visit { elements.append($0) }
+        case .set(let set): set.forEachMember { elements.append($0) }
         case .sorted(let sorted):
             sorted.isListpack = false
             sorted.tree.forEach(in: 0..<sorted.count) { elements.append($1) }
@@ -104,7 +106,7 @@ extension Keyspace {
     }
 
     /// Returns the range of elements that `LIMIT start count` selects.
-    private static func range(_ start: Int64, _ count: Int64, of total: Int) -> Range<Int> {
+    private static func limitRange(_ start: Int64, _ count: Int64, of total: Int) -> Range<Int> {
         let first = Int(min(max(start, 0), Int64(total)))
         return first..<(count < 0 ? total : first + min(Int(count), total - first))
     }
@@ -112,7 +114,7 @@ extension Keyspace {
     private mutating func storeSorted(_ values: [ByteString?], under target: ByteString) {
         let list = ListObject()
         for value in values { list.ring.append(value ?? .empty) }
-        if replaceWhole(.list(list), under: target, isEmpty: values.isEmpty) {
+        if storeResult(.list(list), under: target, isEmpty: values.isEmpty) {
             notify(.list, "sortstore", target)
         }
     }
@@ -122,10 +124,10 @@ extension Keyspace {
     private mutating func sorted(
         _ elements: [ByteString], _ options: SortOptions
     ) throws(RedisError) -> [ByteString] {
-        var weighed: [Weighed] = []
+        var weighed: [SortItem] = []
         var isNumeric = true
         for (index, element) in elements.enumerated() {
-            var one = Weighed(element: element, position: index)
+            var one = SortItem(element: element, position: index)
             let weight: ByteString? = if let by = options.by { lookUp(by, element) } else { element }
             if options.isAlphabetic {
                 // Without STORE, Redis compares C strings, which end at the first zero byte.
@@ -133,26 +135,30 @@ extension Keyspace {
                     options.target != nil
                     ? weight : weight.map { ByteString(Array($0.bytes.prefix { $0 != 0 })) }
             } else if let weight {
-                if let score = Keyspace.score(weight) { one.score = score } else { isNumeric = false }
+                if let score = Keyspace.parseSortScore(weight) {
+                    one.score = score
+                } else {
+                    isNumeric = false
+                }
             }
             weighed.append(one)
         }
         guard isNumeric else { throw RedisError("One or more scores can't be converted into double") }
         if options.isAlphabetic {
-            weighed.sort { Keyspace.isBefore($0, $1, options) }
+            weighed.sort { Keyspace.precedesAlphabetically($0, $1, options) }
         } else {
-            weighed.sort { Keyspace.isLess($0, $1, options) }
+            weighed.sort { Keyspace.precedesNumerically($0, $1, options) }
         }
         return weighed.map(\.element)
     }
 
-    private static func isLess(_ a: Weighed, _ b: Weighed, _ options: SortOptions) -> Bool {
+    private static func precedesNumerically(_ a: SortItem, _ b: SortItem, _ options: SortOptions) -> Bool {
         let (low, high) = options.isDescending ? (b, a) : (a, b)
         if low.score != high.score { return low.score < high.score }
         return low.element < high.element
     }
 
-    private static func isBefore(_ a: Weighed, _ b: Weighed, _ options: SortOptions) -> Bool {
+    private static func precedesAlphabetically(_ a: SortItem, _ b: SortItem, _ options: SortOptions) -> Bool {
         if a.text == b.text { return a.position < b.position }
         let (low, high) = options.isDescending ? (b, a) : (a, b)
         guard let first = low.text else { return true }
@@ -161,7 +167,7 @@ extension Keyspace {
     }
 
     /// Parses a sort key like C's `strtod`. Leading white space is allowed, but trailing characters aren't.
-    private static func score(_ bytes: ByteString) -> Double? {
+    private static func parseSortScore(_ bytes: ByteString) -> Double? {
         let text = bytes.bytes.prefix { $0 != 0 }
         if text.isEmpty { return 0 }
         return ByteString(Array(text.drop { $0 == 32 || $0 >= 9 && $0 <= 13 })).double
@@ -172,7 +178,7 @@ extension Keyspace {
     /// Returns the value that a BY or GET pattern refers to for `element`, or nil if there is none.
     private mutating func lookUp(_ pattern: SortPattern, _ element: ByteString) -> ByteString? {
         if pattern.isElement { return element }
-        guard pattern.hasStar, let value = valueToRead(pattern.key(of: element)) else { return nil }
+        guard pattern.hasStar, let value = findValueForRead(pattern.key(of: element)) else { return nil }
         guard let field = pattern.field else { return value.string }
         guard case .hash(let hash) = value else { return nil }
         return hash.table[field]

@@ -18,7 +18,7 @@ extension Keyspace {
 
     private enum Operand {
         case set(SetObject)
-        case sorted(SortedObject)
+        case sorted(SortedSetObject)
 
         var count: Int {
             switch self {
@@ -36,7 +36,7 @@ extension Keyspace {
 
         func visit(_ visit: (ByteString, Double) -> Void) {
             switch self {
-            case .set(let set): set.visit { visit($0, 1) }
+            case .set(let set): set.forEachMember { visit($0, 1) }
             case .sorted(let sorted):
                 for index in 0..<sorted.count { visit(sorted.table[index].key, sorted.table[index].value) }
             }
@@ -51,7 +51,7 @@ extension Keyspace {
         }
     }
 
-    private struct Combination {
+    private struct SetOperationArguments {
         var operands: [(operand: Operand?, weight: Double)] = []
         var aggregate = Aggregate.sum
         var withScores = false
@@ -60,7 +60,7 @@ extension Keyspace {
 
     /// Implements ZUNION, ZINTER, ZDIFF and their variants. `first` is the index of the `numkeys` argument. If `stores` is true,
     /// the result is stored under the key before it.
-    mutating func combineSorted(
+    mutating func combineSortedSets(
         _ operation: SetOperation, countAt first: Int, stores: Bool = false, onlyCounts: Bool = false
     ) throws(RedisError) {
         var combination = try operands(countAt: first)
@@ -68,11 +68,11 @@ extension Keyspace {
             &combination, operation, from: first + 1 + combination.operands.count, stores, onlyCounts)
         let sizes = combination.operands.map { $0.operand?.count ?? 0 }
         let elements = operation == .intersection ? sizes.min() ?? 0 : sizes.reduce(0, +)
-        if stores, defers(touching: elements) { return }
+        if stores, deferIfLarge(touching: elements) { return }
         let result = combined(operation, combination, onlyCounts)
         if stores {
-            result.pack(settings)
-            if replaceWhole(.sorted(result), under: arguments[1], isEmpty: result.count == 0) {
+            result.convertToListpackIfSmall(settings)
+            if storeResult(.sorted(result), under: arguments[1], isEmpty: result.count == 0) {
                 notify(.sorted, "z\(operation.rawValue)store", arguments[1])
             }
             reply.integer(result.count)
@@ -85,15 +85,15 @@ extension Keyspace {
         }
     }
 
-    private mutating func operands(countAt first: Int) throws(RedisError) -> Combination {
-        let number = try integer(first)
+    private mutating func operands(countAt first: Int) throws(RedisError) -> SetOperationArguments {
+        let number = try integerArgument(first)
         guard number >= 1 else {
             throw RedisError("at least 1 input key is needed for '\(commandName)' command")
         }
         guard number <= arguments.count - (first + 1) else { throw .syntax }
-        var combination = Combination()
+        var combination = SetOperationArguments()
         for position in first + 1...first + Int(number) {
-            switch valueToRead(arguments[position]) {
+            switch findValueForRead(arguments[position]) {
             case nil: combination.operands.append((nil, 1))
             case .set(let set): combination.operands.append((.set(set), 1))
             case .sorted(let sorted): combination.operands.append((.sorted(sorted), 1))
@@ -104,27 +104,28 @@ extension Keyspace {
     }
 
     private func readOptions(
-        _ combination: inout Combination, _ operation: SetOperation, from start: Int, _ stores: Bool,
+        _ combination: inout SetOperationArguments, _ operation: SetOperation, from start: Int,
+        _ stores: Bool,
         _ onlyCounts: Bool
     ) throws(RedisError) {
         var position = start
         let weighs = operation != .difference && !onlyCounts
         while position < arguments.count {
             let left = arguments.count - position
-            if weighs, left >= combination.operands.count + 1, arguments[position].isWord("weights") {
+            if weighs, left >= combination.operands.count + 1, arguments[position].equalsKeyword("weights") {
                 for index in combination.operands.indices {
                     position += 1
-                    combination.operands[index].weight = try double(
+                    combination.operands[index].weight = try doubleArgument(
                         position, or: RedisError("weight value is not a float"))
                 }
-            } else if weighs, left >= 2, arguments[position].isWord("aggregate") {
+            } else if weighs, left >= 2, arguments[position].equalsKeyword("aggregate") {
                 position += 1
                 combination.aggregate = try aggregate(arguments[position])
-            } else if !stores, !onlyCounts, arguments[position].isWord("withscores") {
+            } else if !stores, !onlyCounts, arguments[position].equalsKeyword("withscores") {
                 combination.withScores = true
-            } else if onlyCounts, left >= 2, arguments[position].isWord("limit") {
+            } else if onlyCounts, left >= 2, arguments[position].equalsKeyword("limit") {
                 position += 1
-                combination.limit = try count(position, atLeast: 0, or: "LIMIT can't be negative")
+                combination.limit = try countArgument(position, atLeast: 0, or: "LIMIT can't be negative")
             } else {
                 throw .syntax
             }
@@ -133,20 +134,20 @@ extension Keyspace {
     }
 
     private func aggregate(_ word: ByteString) throws(RedisError) -> Aggregate {
-        if word.isWord("sum") { return .sum }
-        if word.isWord("min") { return .min }
-        if word.isWord("max") { return .max }
+        if word.equalsKeyword("sum") { return .sum }
+        if word.equalsKeyword("min") { return .min }
+        if word.equalsKeyword("max") { return .max }
         throw .syntax
     }
 
     private func combined(
-        _ operation: SetOperation, _ combination: Combination, _ onlyCounts: Bool
-    ) -> SortedObject {
-        let result = SortedObject(hash: hash)
+        _ operation: SetOperation, _ combination: SetOperationArguments, _ onlyCounts: Bool
+    ) -> SortedSetObject {
+        let result = SortedSetObject(hash: hash)
         // The result is converted to the listpack encoding only when it is stored.
         result.isListpack = false
         switch operation {
-        case .union: unite(combination, into: result)
+        case .union: computeUnion(combination, into: result)
         case .intersection: intersect(combination, into: result)
         case .difference:
             guard let first = combination.operands.first?.operand else { return result }
@@ -161,8 +162,8 @@ extension Keyspace {
         return result
     }
 
-    private func unite(_ combination: Combination, into result: SortedObject) {
-        for (operand, weight) in ordered(combination) {
+    private func computeUnion(_ combination: SetOperationArguments, into result: SortedSetObject) {
+        for (operand, weight) in operandsBySize(combination) {
             operand?.visit { member, score in
                 var weighted = score * weight
                 if weighted.isNaN { weighted = 0 }
@@ -174,8 +175,8 @@ extension Keyspace {
         }
     }
 
-    private func intersect(_ combination: Combination, into result: SortedObject) {
-        let ordered = ordered(combination)
+    private func intersect(_ combination: SetOperationArguments, into result: SortedSetObject) {
+        let ordered = operandsBySize(combination)
         guard let least = ordered.first, let first = least.operand else { return }
         let limit = combination.limit == 0 ? Int.max : combination.limit
         first.visit { member, score in
@@ -191,7 +192,8 @@ extension Keyspace {
     }
 
     /// Returns the operands from smallest to largest, as Redis processes them, because floating-point sums depend on the order.
-    private func ordered(_ combination: Combination) -> [(operand: Operand?, weight: Double)] {
+    private func operandsBySize(_ combination: SetOperationArguments) -> [(operand: Operand?, weight: Double)]
+    {
         combination.operands.enumerated().sorted { a, b in
             let m = a.element.operand?.count ?? 0
             let n = b.element.operand?.count ?? 0

@@ -6,19 +6,19 @@ struct ScoreBounds {
     var (isLowOpen, isHighOpen) = (false, false)
 
     init?(_ low: ByteString, _ high: ByteString) {
-        guard let a = ScoreBounds.bound(low), let b = ScoreBounds.bound(high) else { return nil }
+        guard let a = ScoreBounds.parseBound(low), let b = ScoreBounds.parseBound(high) else { return nil }
         (self.low, isLowOpen) = a
         (self.high, isHighOpen) = b
     }
 
-    private static func bound(_ text: ByteString) -> (Double, Bool)? {
+    private static func parseBound(_ text: ByteString) -> (Double, Bool)? {
         let isOpen = text.first == UInt8(ascii: "(")
         let digits = isOpen ? ByteString(Array(text.bytes.dropFirst())) : text
         // C's strtod reads an empty string as zero.
         if digits.count == 0 { return (0, isOpen) }
         // Unlike a score, a bound may overflow.
         if let value = digits.double { return (value, isOpen) }
-        guard let value = digits.withUnsafeBytes({ DecimalText.spelled($0).flatMap { Double($0) } }),
+        guard let value = digits.withUnsafeBytes({ DecimalText.numericText($0).flatMap { Double($0) } }),
             !value.isNaN
         else { return nil }
         return (value, isOpen)
@@ -32,7 +32,7 @@ struct ScoreBounds {
 }
 
 /// A lexicographic range of members.
-struct NameBounds {
+struct LexicographicBounds {
     private enum Bound {
         case least, greatest
         case name(ByteString, isOpen: Bool)
@@ -40,12 +40,14 @@ struct NameBounds {
     private let (low, high): (Bound, Bound)
 
     init?(_ low: ByteString, _ high: ByteString) {
-        guard let a = NameBounds.bound(low), let b = NameBounds.bound(high) else { return nil }
+        guard let a = LexicographicBounds.parseBound(low), let b = LexicographicBounds.parseBound(high) else {
+            return nil
+        }
         self.low = a
         self.high = b
     }
 
-    private static func bound(_ text: ByteString) -> Bound? {
+    private static func parseBound(_ text: ByteString) -> Bound? {
         let name = ByteString(Array(text.bytes.dropFirst()))
         switch text.bytes.first {
         case UInt8(ascii: "-"): return text.count == 1 ? .least : nil
@@ -92,7 +94,7 @@ extension Keyspace {
 
     /// Implements ZRANGE and the older commands that it replaces. `first` is the index of the source key; `stores` is true for
     /// ZRANGESTORE.
-    mutating func scoredRange(
+    mutating func sortedSetRange(
         _ kind: RangeKind? = nil, reversed: Bool? = nil, first: Int = 1, stores: Bool = false
     ) throws(RedisError) {
         var options = RangeOptions(kind: kind, reversed: reversed)
@@ -108,7 +110,7 @@ extension Keyspace {
         }
         let (low, high) = isReversed && kind != .rank ? (first + 2, first + 1) : (first + 1, first + 2)
         let bounds = try rangeBounds(kind, low, high)
-        guard let object = try sortedToRead(arguments[first]) else {
+        guard let object = try findSortedSetForRead(arguments[first]) else {
             if stores { storeRange([]) } else { reply.emptyArray() }
             return
         }
@@ -128,17 +130,17 @@ extension Keyspace {
         var position = start
         while position < arguments.count {
             let word = arguments[position]
-            if !stores, word.isWord("withscores") {
+            if !stores, word.equalsKeyword("withscores") {
                 options.withScores = true
-            } else if word.isWord("limit"), position + 2 < arguments.count {
-                options.offset = try integer(position + 1)
-                options.limit = try integer(position + 2)
+            } else if word.equalsKeyword("limit"), position + 2 < arguments.count {
+                options.offset = try integerArgument(position + 1)
+                options.limit = try integerArgument(position + 2)
                 position += 2
-            } else if direction == nil, options.reversed == nil, word.isWord("rev") {
+            } else if direction == nil, options.reversed == nil, word.equalsKeyword("rev") {
                 options.reversed = true
-            } else if given == nil, options.kind == nil, word.isWord("bylex") {
+            } else if given == nil, options.kind == nil, word.equalsKeyword("bylex") {
                 options.kind = .name
-            } else if given == nil, options.kind == nil, word.isWord("byscore") {
+            } else if given == nil, options.kind == nil, word.equalsKeyword("byscore") {
                 options.kind = .score
             } else {
                 throw .syntax
@@ -150,26 +152,26 @@ extension Keyspace {
     private enum Bounds {
         case ranks(Int64, Int64)
         case scores(ScoreBounds)
-        case names(NameBounds)
+        case names(LexicographicBounds)
     }
 
     private func rangeBounds(_ kind: RangeKind, _ low: Int, _ high: Int) throws(RedisError) -> Bounds {
         switch kind {
-        case .rank: return .ranks(try integer(low), try integer(high))
-        case .score: return .scores(try scoreBounds(low, high))
-        case .name: return .names(try nameBounds(low, high))
+        case .rank: return .ranks(try integerArgument(low), try integerArgument(high))
+        case .score: return .scores(try parseScoreBounds(low, high))
+        case .name: return .names(try parseLexicographicBounds(low, high))
         }
     }
 
-    private func scoreBounds(_ low: Int, _ high: Int) throws(RedisError) -> ScoreBounds {
+    private func parseScoreBounds(_ low: Int, _ high: Int) throws(RedisError) -> ScoreBounds {
         guard let bounds = ScoreBounds(arguments[low], arguments[high]) else {
             throw RedisError("min or max is not a float")
         }
         return bounds
     }
 
-    private func nameBounds(_ low: Int, _ high: Int) throws(RedisError) -> NameBounds {
-        guard let bounds = NameBounds(arguments[low], arguments[high]) else {
+    private func parseLexicographicBounds(_ low: Int, _ high: Int) throws(RedisError) -> LexicographicBounds {
+        guard let bounds = LexicographicBounds(arguments[low], arguments[high]) else {
             throw RedisError("min or max not valid string range item")
         }
         return bounds
@@ -177,12 +179,12 @@ extension Keyspace {
 
     /// Returns the ranks that the bounds and LIMIT select, counted from the lowest score.
     private func ranks(
-        _ bounds: Bounds, _ isReversed: Bool, _ options: RangeOptions, _ object: SortedObject
+        _ bounds: Bounds, _ isReversed: Bool, _ options: RangeOptions, _ object: SortedSetObject
     ) -> Range<Int> {
         var ranks: Range<Int>
         switch bounds {
         case .ranks(let start, let end):
-            ranks = Keyspace.range(start, end, count: object.count) ?? 0..<0
+            ranks = Keyspace.clampedRange(start, end, count: object.count) ?? 0..<0
             let count = object.count
             return isReversed && !ranks.isEmpty ? count - ranks.upperBound..<count - ranks.lowerBound : ranks
         case .scores(let scores): ranks = scores.ranks(in: object.tree)
@@ -208,9 +210,9 @@ extension Keyspace {
     }
 
     private mutating func storeRange(_ found: [(Double, ByteString)]) {
-        let result = SortedObject(hash: hash)
+        let result = SortedSetObject(hash: hash)
         for (score, member) in found { result.set(member, score, limits: settings) }
-        if replaceWhole(.sorted(result), under: arguments[1], isEmpty: found.isEmpty) {
+        if storeResult(.sorted(result), under: arguments[1], isEmpty: found.isEmpty) {
             notify(.sorted, "zrangestore", arguments[1])
         }
         reply.integer(found.count)
@@ -220,31 +222,31 @@ extension Keyspace {
 
     mutating func countRange(_ kind: RangeKind) throws(RedisError) {
         let bounds = try rangeBounds(kind, 2, 3)
-        guard let object = try sortedToRead(arguments[1]) else { return reply.integer(0) }
+        guard let object = try findSortedSetForRead(arguments[1]) else { return reply.integer(0) }
         reply.integer(ranks(bounds, false, RangeOptions(), object).count)
     }
 
     mutating func removeRange(_ kind: RangeKind) throws(RedisError) {
         let bounds = try rangeBounds(kind, 2, 3)
         let key = arguments[1]
-        guard let (index, object) = try sortedToChange(key) else { return reply.integer(0) }
+        guard let (index, object) = try findSortedSetForWrite(key) else { return reply.integer(0) }
         let ranks = ranks(bounds, false, RangeOptions(), object)
-        if defers(touching: ranks.count) { return }
+        if deferIfLarge(touching: ranks.count) { return }
         if ranks.count == object.count, ranks.count >= large.threshold, !settings.hasReplicas {
-            record(.delete(stored(key)))
+            record(.delete(mutationKey(key)))
             notify(.sorted, "zremrangeby\(kind.rawValue)", key)
-            settle(key, at: index, isEmpty: true)
+            finishCollectionChange(key, at: index, isEmpty: true)
             return reply.integer(ranks.count)
         }
         var members: [ByteString] = []
         object.tree.forEach(in: ranks) { members.append($1) }
         for member in members {
             _ = object.remove(member)
-            record(.removeScored(stored(key), member: member))
+            record(.removeScored(mutationKey(key), member: member))
         }
         if !members.isEmpty {
             notify(.sorted, "zremrangeby\(kind.rawValue)", key)
-            settle(key, at: index, isEmpty: object.count == 0)
+            finishCollectionChange(key, at: index, isEmpty: object.count == 0)
         }
         reply.integer(members.count)
     }

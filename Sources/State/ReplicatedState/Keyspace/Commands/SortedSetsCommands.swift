@@ -1,15 +1,15 @@
 // Sorted sets: members and their scores (t_zset.c).
 
 extension Keyspace {
-    mutating func sortedToRead(_ key: ByteString) throws(RedisError) -> SortedObject? {
-        guard let index = findToRead(key) else { return nil }
+    mutating func findSortedSetForRead(_ key: ByteString) throws(RedisError) -> SortedSetObject? {
+        guard let index = findForRead(key) else { return nil }
         guard case .sorted(let object) = value(at: index) else { throw .wrongType }
         return object
     }
 
-    mutating func sortedToChange(
+    mutating func findSortedSetForWrite(
         _ key: ByteString
-    ) throws(RedisError) -> (index: Int, object: SortedObject)? {
+    ) throws(RedisError) -> (index: Int, object: SortedSetObject)? {
         guard let index = find(key) else { return nil }
         guard case .sorted(let object) = value(at: index) else { throw .wrongType }
         return (index, object)
@@ -20,18 +20,18 @@ extension Keyspace {
     private struct AddOptions {
         var (nx, xx, gt, lt, counts, adds) = (false, false, false, false, false, false)
 
-        mutating func take(_ word: ByteString) -> Bool {
-            if word.isWord("nx") {
+        mutating func parseOption(_ word: ByteString) -> Bool {
+            if word.equalsKeyword("nx") {
                 nx = true
-            } else if word.isWord("xx") {
+            } else if word.equalsKeyword("xx") {
                 xx = true
-            } else if word.isWord("gt") {
+            } else if word.equalsKeyword("gt") {
                 gt = true
-            } else if word.isWord("lt") {
+            } else if word.equalsKeyword("lt") {
                 lt = true
-            } else if word.isWord("ch") {
+            } else if word.equalsKeyword("ch") {
                 counts = true
-            } else if word.isWord("incr") {
+            } else if word.equalsKeyword("incr") {
                 adds = true
             } else {
                 return false
@@ -43,11 +43,11 @@ extension Keyspace {
     mutating func addScores() throws(RedisError) {
         var options = AddOptions()
         var first = 2
-        while first < arguments.count, options.take(arguments[first]) { first += 1 }
+        while first < arguments.count, options.parseOption(arguments[first]) { first += 1 }
         try addScores(options, from: first)
     }
 
-    mutating func increaseScore() throws(RedisError) {
+    mutating func incrementScore() throws(RedisError) {
         var options = AddOptions()
         options.adds = true
         try addScores(options, from: 2)
@@ -66,17 +66,19 @@ extension Keyspace {
             throw RedisError("INCR option supports a single increment-element pair")
         }
         var scores: [Double] = []
-        for index in stride(from: first, to: arguments.count, by: 2) { scores.append(try double(index)) }
+        for index in stride(from: first, to: arguments.count, by: 2) {
+            scores.append(try doubleArgument(index))
+        }
 
         let key = arguments[1]
-        let found = try sortedToChange(key)
+        let found = try findSortedSetForWrite(key)
         if found == nil, options.xx {
             return options.adds ? reply.null() : reply.integer(0)
         }
         var new = 0
         var updated = 0
         var outcome = AddOutcome.nothing
-        let object = found?.object ?? SortedObject(hash: hash)
+        let object = found?.object ?? SortedSetObject(hash: hash)
         if found == nil { add(key, .sorted(object)) }
         for (step, score) in scores.enumerated() {
             outcome = addScore(score, arguments[first + step * 2 + 1], to: object, key, options)
@@ -89,8 +91,8 @@ extension Keyspace {
             }
         }
         if new + updated > 0 {
-            if let index = find(key) { changed(at: index) }
-            noteReady(key)
+            if let index = find(key) { markChanged(at: index) }
+            markKeyReady(key)
             notify(.sorted, options.adds ? "zincr" : "zadd", key)
         }
         guard options.adds else { return reply.integer(options.counts ? new + updated : new) }
@@ -108,7 +110,7 @@ extension Keyspace {
     }
 
     private mutating func addScore(
-        _ score: Double, _ member: ByteString, to object: SortedObject, _ key: ByteString,
+        _ score: Double, _ member: ByteString, to object: SortedSetObject, _ key: ByteString,
         _ options: AddOptions
     ) -> AddOutcome {
         guard let old = object.score(of: member) else {
@@ -137,35 +139,35 @@ extension Keyspace {
     ) {
         record(
             options.adds
-                ? .addToScore(stored(key), member: member, score)
-                : .setScore(stored(key), member: member, score))
+                ? .addToScore(mutationKey(key), member: member, score)
+                : .setScore(mutationKey(key), member: member, score))
     }
 
     // MARK: Removing
 
-    mutating func removeScored() throws(RedisError) {
+    mutating func removeSortedSetMembers() throws(RedisError) {
         let key = arguments[1]
-        guard let (index, object) = try sortedToChange(key) else { return reply.integer(0) }
+        guard let (index, object) = try findSortedSetForWrite(key) else { return reply.integer(0) }
         var count = 0
         for index in 2..<arguments.count where object.remove(arguments[index]) {
-            record(.removeScored(stored(key), member: arguments[index]))
+            record(.removeScored(mutationKey(key), member: arguments[index]))
             count += 1
         }
         if count > 0 {
             notify(.sorted, "zrem", key)
-            settle(key, at: index, isEmpty: object.count == 0)
+            finishCollectionChange(key, at: index, isEmpty: object.count == 0)
         }
         reply.integer(count)
     }
 
     mutating func popScores(highest: Bool) throws(RedisError) {
         guard arguments.count <= 3 else { throw .syntax }
-        let count = arguments.count == 3 ? Int(try positive(2)) : nil
+        let count = arguments.count == 3 ? Int(try nonNegativeArgument(2)) : nil
         let key = arguments[1]
-        guard let (index, object) = try sortedToChange(key) else { return reply.emptyArray() }
+        guard let (index, object) = try findSortedSetForWrite(key) else { return reply.emptyArray() }
         if count == 0 { return reply.emptyArray() }
         let taken = min(count ?? 1, object.count)
-        if defers(touching: taken) { return }
+        if deferIfLarge(touching: taken) { return }
         let nested = reply.isRESP3 && count != nil
         reply.array(nested ? taken : taken * 2)
         popScores(key, at: index, object, highest: highest, count: taken, nested: nested)
@@ -173,92 +175,93 @@ extension Keyspace {
 
     /// Pops up to `count` members with the highest or lowest scores, and writes each to the reply with its score.
     mutating func popScores(
-        _ key: ByteString, at index: Int, _ object: SortedObject, highest: Bool, count: Int, nested: Bool
+        _ key: ByteString, at index: Int, _ object: SortedSetObject, highest: Bool, count: Int, nested: Bool
     ) {
         for _ in 0..<min(count, object.count) {
             let (score, member) = object.tree[highest ? object.count - 1 : 0]
             _ = object.remove(member)
-            record(.removeScored(stored(key), member: member))
+            record(.removeScored(mutationKey(key), member: member))
             if nested { reply.array(2) }
             reply.bulk(member)
             reply.double(score)
         }
         notify(.sorted, highest ? "zpopmax" : "zpopmin", key)
-        settle(key, at: index, isEmpty: object.count == 0)
+        finishCollectionChange(key, at: index, isEmpty: object.count == 0)
     }
 
-    mutating func waitToPopScore(highest: Bool) throws(RedisError) {
-        let timeout = try timeout(arguments.count - 1)
+    mutating func blockingPopScore(highest: Bool) throws(RedisError) {
+        let timeout = try timeoutArgument(arguments.count - 1)
         let keys = Array(arguments[1..<arguments.count - 1])
         for key in keys {
-            guard let (index, object) = try sortedToChange(key) else { continue }
+            guard let (index, object) = try findSortedSetForWrite(key) else { continue }
             reply.array(3)
             reply.bulk(key)
             return popScores(key, at: index, object, highest: highest, count: 1, nested: false)
         }
         guard mayWait else { return reply.nullArray() }
-        wait = Wait(keys: keys, purpose: .popScore(highest: highest), timeout: timeout)
+        wait = BlockingCondition(keys: keys, purpose: .popScore(highest: highest), timeout: timeout)
     }
 
     /// Implements ZMPOP and BZMPOP. `first` is the index of the `numkeys` argument, which is 2 for BZMPOP.
-    mutating func popScoresFromFirst(countAt first: Int) throws(RedisError) {
-        let number = try count(first, atLeast: 1, or: "numkeys should be greater than 0")
+    mutating func popFromFirstNonEmptySortedSet(countAt first: Int) throws(RedisError) {
+        let number = try countArgument(first, atLeast: 1, or: "numkeys should be greater than 0")
         guard number < arguments.count, first + number + 1 < arguments.count else { throw .syntax }
         let end = arguments[first + number + 1]
-        guard end.isWord("min") || end.isWord("max") else { throw .syntax }
-        let wanted = try popCount(from: first + number + 2)
-        let timeout = first == 2 ? try timeout(1) : 0
+        guard end.equalsKeyword("min") || end.equalsKeyword("max") else { throw .syntax }
+        let wanted = try parsePopCount(from: first + number + 2)
+        let timeout = first == 2 ? try timeoutArgument(1) : 0
         let keys = Array(arguments[first + 1...first + number])
         for key in keys {
-            guard let (index, object) = try sortedToChange(key) else { continue }
+            guard let (index, object) = try findSortedSetForWrite(key) else { continue }
             reply.array(2)
             reply.bulk(key)
             reply.array(min(wanted, object.count))
             return popScores(
-                key, at: index, object, highest: end.isWord("max"), count: wanted, nested: true)
+                key, at: index, object, highest: end.equalsKeyword("max"), count: wanted, nested: true)
         }
         guard first == 2, mayWait else { return reply.nullArray() }
-        let purpose = Wait.Purpose.popScores(highest: end.isWord("max"), count: wanted)
-        wait = Wait(keys: keys, purpose: purpose, timeout: timeout)
+        let purpose = BlockingCondition.Purpose.popScores(highest: end.equalsKeyword("max"), count: wanted)
+        wait = BlockingCondition(keys: keys, purpose: purpose, timeout: timeout)
     }
 
     // MARK: Reading
 
-    mutating func countScored() throws(RedisError) {
-        reply.integer(try sortedToRead(arguments[1])?.count ?? 0)
+    mutating func countSortedSetMembers() throws(RedisError) {
+        reply.integer(try findSortedSetForRead(arguments[1])?.count ?? 0)
     }
 
-    mutating func score() throws(RedisError) {
-        guard let score = try sortedToRead(arguments[1])?.score(of: arguments[2]) else {
+    mutating func replyWithScore() throws(RedisError) {
+        guard let score = try findSortedSetForRead(arguments[1])?.score(of: arguments[2]) else {
             return reply.null()
         }
         reply.double(score)
     }
 
-    mutating func scores() throws(RedisError) {
-        let object = try sortedToRead(arguments[1])
+    mutating func replyWithScores() throws(RedisError) {
+        let object = try findSortedSetForRead(arguments[1])
         reply.array(arguments.count - 2)
         for index in 2..<arguments.count {
             if let score = object?.score(of: arguments[index]) { reply.double(score) } else { reply.null() }
         }
     }
 
-    mutating func rank(fromHighest: Bool) throws(RedisError) {
-        guard let object = try sortedToRead(arguments[1]), let score = object.score(of: arguments[2]) else {
+    mutating func replyWithRank(fromHighest: Bool) throws(RedisError) {
+        guard let object = try findSortedSetForRead(arguments[1]), let score = object.score(of: arguments[2])
+        else {
             return reply.null()
         }
         let rank = object.tree.rank(of: arguments[2], score: score)
         reply.integer(fromHighest ? object.count - 1 - rank : rank)
     }
 
-    mutating func anyScored() throws(RedisError) {
+    mutating func sampleSortedSetMembers() throws(RedisError) {
         guard arguments.count > 2 else {
-            guard let object = try sortedToRead(arguments[1]) else { return reply.null() }
-            return reply.bulk(object.table[dice.below(object.count)].key)
+            guard let object = try findSortedSetForRead(arguments[1]) else { return reply.null() }
+            return reply.bulk(object.table[dice.nextInt(object.count)].key)
         }
         let (count, withScores) = try sampleCount(option: "withscores")
-        guard let table = try sortedToRead(arguments[1])?.table else { return reply.emptyArray() }
-        let sample = sample(count, of: table.count)
+        guard let table = try findSortedSetForRead(arguments[1])?.table else { return reply.emptyArray() }
+        let sample = randomIndices(count, of: table.count)
         let nested = withScores && reply.isRESP3
         reply.array(withScores && !nested ? sample.count * 2 : sample.count)
         for index in sample {

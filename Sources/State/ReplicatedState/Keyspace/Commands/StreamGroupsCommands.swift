@@ -1,7 +1,7 @@
 // XGROUP, and the basic operations that all consumer group commands use.
 
 /// A consumer group that a command is working on, with its stream and the stream's key.
-struct OpenGroup {
+struct StreamGroupContext {
     let key: ByteString
     let stream: StreamObject
     let group: StreamGroup
@@ -10,61 +10,65 @@ struct OpenGroup {
 extension Keyspace {
     // MARK: Basic operations on consumer groups
 
-    mutating func change(_ open: OpenGroup, _ change: GroupRecord) {
+    mutating func applyGroupChange(_ open: StreamGroupContext, _ change: ConsumerGroupRecord) {
         open.stream.apply(change, to: open.group.name)
-        if isRecording { record(change.mutation(of: stored(open.key), open.group.name)) }
+        if isRecording { record(change.mutation(of: mutationKey(open.key), open.group.name)) }
     }
 
     /// Accounts for a command's change to the group. As in Redis, clients that watch or track the key aren't notified.
-    mutating func finish(_ open: OpenGroup) {
+    mutating func noteGroupChanged(_ open: StreamGroupContext) {
         changes &+= 1
-        if let index = databases[selected].items.index(of: open.key) { resized(at: index) }
+        if let index = databases[selected].items.index(of: open.key) { updateFootprint(at: index) }
     }
 
     /// Marks the consumer as seen now, and creates it if needed.
-    mutating func see(_ consumer: ByteString, _ open: OpenGroup) {
+    mutating func touchConsumer(_ consumer: ByteString, _ open: StreamGroupContext) {
         if open.group.consumers[consumer] == nil { notify(.stream, "xgroup-createconsumer", open.key) }
-        if open.group.consumers[consumer]?.seen != now { change(open, .consumer(consumer, seen: now)) }
+        if open.group.consumers[consumer]?.seen != now {
+            applyGroupChange(open, .consumer(consumer, seen: now))
+        }
     }
 
     /// Sets the group's last-delivered position, so that no entry up to it remains to be delivered.
-    mutating func move(_ open: OpenGroup, to position: StreamGroup.Position) {
+    mutating func setGroupPosition(_ open: StreamGroupContext, to position: StreamGroup.Position) {
         let starts = open.group.starts
-        change(open, .start(position.id, read: position.read))
-        for start in starts where start.id != position.id { change(open, .start(start.id, read: nil)) }
-        if open.group.progress != nil { change(open, .progress(nil)) }
+        applyGroupChange(open, .start(position.id, read: position.read))
+        for start in starts where start.id != position.id {
+            applyGroupChange(open, .start(start.id, read: nil))
+        }
+        if open.group.progress != nil { applyGroupChange(open, .progress(nil)) }
     }
 
     /// Removes an entry from the pending list, without making it deliverable again. Returns false if it wasn't pending.
     @discardableResult
-    mutating func release(_ id: EntryID, _ open: OpenGroup) -> Bool {
+    mutating func removePendingEntry(_ id: EntryID, _ open: StreamGroupContext) -> Bool {
         guard let delivery = open.group.delivery(of: id) else { return false }
         if delivery.fingerprint != 0, open.stream.entry(id)?.fingerprint == delivery.fingerprint {
-            change(open, .done(id, fingerprint: delivery.fingerprint))
+            applyGroupChange(open, .done(id, fingerprint: delivery.fingerprint))
         }
-        change(open, .delivery(id, nil))
+        applyGroupChange(open, .delivery(id, nil))
         return true
     }
 
     /// Removes the group's record that an entry is done, and any delivery record that it was masking.
-    mutating func forgetDone(_ id: EntryID, _ open: OpenGroup) {
+    mutating func removeDoneRecord(_ id: EntryID, _ open: StreamGroupContext) {
         guard let done = open.group.done[id] else { return }
-        if open.group.deliveries[id]?.fingerprint == done { change(open, .delivery(id, nil)) }
-        change(open, .done(id, fingerprint: nil))
+        if open.group.deliveries[id]?.fingerprint == done { applyGroupChange(open, .delivery(id, nil)) }
+        applyGroupChange(open, .done(id, fingerprint: nil))
     }
 
     /// Applies a stream's metadata record, such as consumer group state, from another replica or the log. A nil `value` removes
     /// the record.
-    mutating func applyRecord(
+    mutating func applyStreamMetadata(
         _ name: ByteString, _ value: ByteString?, to key: ByteString, at index: Int, _ stream: StreamObject
     ) {
-        if name == StreamObject.removalsName { return stream.setRemovals(value) }
-        guard let (group, record) = GroupRecord.read(name, value) else { return }
+        if name == StreamObject.removalsName { return stream.loadRemovalCounters(value) }
+        guard let (group, record) = ConsumerGroupRecord.decode(name, value) else { return }
         let before = stream.group(group).map { (start: $0.start, consumers: $0.consumers.count) }
         stream.apply(record, to: group)
         changes &+= 1
-        resized(at: index)
-        noteReady(key)
+        updateFootprint(at: index)
+        markKeyReady(key)
         switch (record, before, stream.group(group)) {
         case (_, nil, _?): notify(.stream, "xgroup-create", key)
         case (_, _?, nil): notify(.stream, "xgroup-destroy", key)
@@ -77,7 +81,7 @@ extension Keyspace {
         }
     }
 
-    func admitGroups() throws(RedisError) {
+    func checkConsumerGroupSupport() throws(RedisError) {
         guard strong.hasOlder else { return }
         throw RedisError(
             "a replica of this state runs mesh 0.1.0, which has no consumer groups: upgrade all replicas first"
@@ -86,59 +90,60 @@ extension Keyspace {
 
     // MARK: XGROUP
 
-    private mutating func groupsStream() throws(RedisError) -> StreamObject {
-        if let found = try streamToChange(arguments[2]) { return found.object }
+    private mutating func existingStreamForXGroup() throws(RedisError) -> StreamObject {
+        if let found = try findStreamForWrite(arguments[2]) { return found.object }
         throw RedisError(
             "The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the "
                 + "MKSTREAM option to create an empty stream automatically.")
     }
 
     /// Returns the consumer group named by `arguments[3]`, or throws NOGROUP.
-    func namedGroup(of stream: StreamObject) throws(RedisError) -> OpenGroup {
+    func namedGroup(of stream: StreamObject) throws(RedisError) -> StreamGroupContext {
         guard let group = stream.group(arguments[3]) else {
             throw RedisError(
                 code: "NOGROUP", "No such consumer group '", arguments[3], "' for key name '", arguments[2],
                 "'")
         }
-        return OpenGroup(key: arguments[2], stream: stream, group: group)
+        return StreamGroupContext(key: arguments[2], stream: stream, group: group)
     }
 
     /// Implements XGROUP CREATE and XGROUP SETID.
-    mutating func placeGroup(creates: Bool) throws(RedisError) {
+    mutating func createOrRepositionGroup(creates: Bool) throws(RedisError) {
         var index = 5
         var makes = false
         var read = StreamGroup.Position.unknown
         while index < arguments.count {
-            if creates, arguments[index].isWord("mkstream") {
+            if creates, arguments[index].equalsKeyword("mkstream") {
                 makes = true
-            } else if arguments[index].isWord("entriesread"), index + 1 < arguments.count {
+            } else if arguments[index].equalsKeyword("entriesread"), index + 1 < arguments.count {
                 index += 1
-                read = try integer(index)
+                read = try integerArgument(index)
                 guard read >= -1 else { throw RedisError("value for ENTRIESREAD must be positive or -1") }
             } else {
-                throw subcommandSyntax
+                throw subcommandSyntaxError
             }
             index += 1
         }
-        let stream: StreamObject? = makes ? try streamToChange(arguments[2])?.object : try groupsStream()
-        var open: OpenGroup?
+        let stream: StreamObject? =
+            makes ? try findStreamForWrite(arguments[2])?.object : try existingStreamForXGroup()
+        var open: StreamGroupContext?
         if !creates, let stream { open = try namedGroup(of: stream) }
-        guard arguments.count <= (creates ? 8 : 7) else { throw subcommandSyntax }
+        guard arguments.count <= (creates ? 8 : 7) else { throw subcommandSyntaxError }
         let id: EntryID =
             arguments[4] == "$"
             ? stream?.last ?? .least : try Keyspace.streamID(arguments[4], sequence: 0, knowsEnds: !creates)
         let position = StreamGroup.Position(id: id, read: read)
-        if let open { reset(open, to: position) } else { try create(at: position, stream) }
+        if let open { resetGroup(open, to: position) } else { try createGroup(at: position, stream) }
         reply.ok()
     }
 
-    var subcommandSyntax: RedisError {
+    var subcommandSyntaxError: RedisError {
         RedisError(
             "unknown subcommand or wrong number of arguments for '", arguments[1],
             "'. Try \(arguments[0].text.uppercased()) HELP.")
     }
 
-    private mutating func create(at position: StreamGroup.Position, _ found: StreamObject?)
+    private mutating func createGroup(at position: StreamGroup.Position, _ found: StreamObject?)
         throws(RedisError)
     {
         let key = arguments[2]
@@ -147,58 +152,59 @@ extension Keyspace {
         guard stream.group(name) == nil else {
             throw RedisError(coded: "BUSYGROUP Consumer Group name already exists")
         }
-        try admitGroups()
+        try checkConsumerGroupSupport()
         if found == nil { put(.stream(stream), under: key, expiry: Item.never) }
-        let open = OpenGroup(key: key, stream: stream, group: stream.groups[name] ?? StreamGroup(name: name))
+        let open = StreamGroupContext(
+            key: key, stream: stream, group: stream.groups[name] ?? StreamGroup(name: name))
         // Remove records that one replica wrote while another destroyed a group of this name.
-        for removal in open.group.records(removing: true) { change(open, removal) }
-        change(open, .start(position.id, read: position.read))
-        finish(open)
+        for removal in open.group.records(removing: true) { applyGroupChange(open, removal) }
+        applyGroupChange(open, .start(position.id, read: position.read))
+        noteGroupChanged(open)
         notify(.stream, "xgroup-create", key)
     }
 
     /// Resets the group to `position`, so that all later entries are delivered again.
-    private mutating func reset(_ open: OpenGroup, to position: StreamGroup.Position) {
-        for id in open.group.done.keys.filter({ $0 > position.id }).sorted() { forgetDone(id, open) }
+    private mutating func resetGroup(_ open: StreamGroupContext, to position: StreamGroup.Position) {
+        for id in open.group.done.keys.filter({ $0 > position.id }).sorted() { removeDoneRecord(id, open) }
         for index in open.group.pending.positions(from: position.id) {
             let id = open.group.pending[index]
             guard id > position.id, var delivery = open.group.delivery(of: id), delivery.fingerprint != 0
             else { continue }
             delivery.fingerprint = 0
-            change(open, .delivery(id, delivery))
+            applyGroupChange(open, .delivery(id, delivery))
         }
-        move(open, to: position)
-        finish(open)
-        noteReady(open.key)
+        setGroupPosition(open, to: position)
+        noteGroupChanged(open)
+        markKeyReady(open.key)
         notify(.stream, "xgroup-setid", open.key)
     }
 
     mutating func destroyGroup() throws(RedisError) {
-        let stream = try groupsStream()
+        let stream = try existingStreamForXGroup()
         guard let open = try? namedGroup(of: stream) else { return reply.integer(0) }
-        for removal in open.group.records(removing: true) { change(open, removal) }
-        finish(open)
-        noteReady(open.key)
+        for removal in open.group.records(removing: true) { applyGroupChange(open, removal) }
+        noteGroupChanged(open)
+        markKeyReady(open.key)
         notify(.stream, "xgroup-destroy", open.key)
         reply.integer(1)
     }
 
     mutating func createConsumer() throws(RedisError) {
-        let stream = try groupsStream()
+        let stream = try existingStreamForXGroup()
         let open = try namedGroup(of: stream)
         guard open.group.consumers[arguments[4]] == nil else { return reply.integer(0) }
-        see(arguments[4], open)
-        finish(open)
+        touchConsumer(arguments[4], open)
+        noteGroupChanged(open)
         reply.integer(1)
     }
 
     mutating func deleteConsumer() throws(RedisError) {
-        let stream = try groupsStream()
+        let stream = try existingStreamForXGroup()
         let open = try namedGroup(of: stream)
         guard let pending = open.group.consumers[arguments[4]]?.pending else { return reply.integer(0) }
-        for index in 0..<pending.count { release(pending[index], open) }
-        change(open, .consumer(arguments[4], seen: nil))
-        finish(open)
+        for index in 0..<pending.count { removePendingEntry(pending[index], open) }
+        applyGroupChange(open, .consumer(arguments[4], seen: nil))
+        noteGroupChanged(open)
         notify(.stream, "xgroup-delconsumer", open.key)
         reply.integer(pending.count)
     }

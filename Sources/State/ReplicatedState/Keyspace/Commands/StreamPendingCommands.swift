@@ -2,40 +2,40 @@
 
 extension Keyspace {
     /// Returns the consumer group named by `arguments[2]` of the stream at `arguments[1]`, or throws NOGROUP.
-    private mutating func pendingGroup() throws(RedisError) -> OpenGroup {
-        guard let stream = try streamToRead(arguments[1]), let group = stream.group(arguments[2]) else {
+    private mutating func groupFromArguments() throws(RedisError) -> StreamGroupContext {
+        guard let stream = try findStreamForRead(arguments[1]), let group = stream.group(arguments[2]) else {
             throw .noGroup(arguments[1], arguments[2])
         }
-        return OpenGroup(key: arguments[1], stream: stream, group: group)
+        return StreamGroupContext(key: arguments[1], stream: stream, group: group)
     }
 
     mutating func acknowledgeEntries() throws(RedisError) {
-        guard let stream = try streamToRead(arguments[1]), let group = stream.group(arguments[2]) else {
+        guard let stream = try findStreamForRead(arguments[1]), let group = stream.group(arguments[2]) else {
             return reply.integer(0)
         }
-        let open = OpenGroup(key: arguments[1], stream: stream, group: group)
+        let open = StreamGroupContext(key: arguments[1], stream: stream, group: group)
         var ids: [EntryID] = []
         for word in arguments[3...] { ids.append(try Keyspace.streamID(word, sequence: 0)) }
         var count = 0
-        for id in ids where release(id, open) { count += 1 }
-        if count > 0 { finish(open) }
+        for id in ids where removePendingEntry(id, open) { count += 1 }
+        if count > 0 { noteGroupChanged(open) }
         reply.integer(count)
     }
 
     // MARK: XPENDING
 
-    mutating func pendingEntries() throws(RedisError) {
-        guard arguments.count > 3 else { return summarizePending(try pendingGroup().group) }
+    mutating func replyWithPendingEntries() throws(RedisError) {
+        guard arguments.count > 3 else { return summarizePending(try groupFromArguments().group) }
         guard (6...9).contains(arguments.count) else { throw .syntax }
         var (first, idle): (Int, Int64) = (3, 0)
-        if arguments[3].isWord("idle") {
-            (first, idle) = (5, try integer(4))
+        if arguments[3].equalsKeyword("idle") {
+            (first, idle) = (5, try integerArgument(4))
             guard arguments.count >= 8 else { throw .syntax }
         }
-        let most = max(try integer(first + 2), 0)
-        let start = try bound(first, isStart: true)
-        let end = try bound(first + 1, isStart: false)
-        let group = try pendingGroup().group
+        let most = max(try integerArgument(first + 2), 0)
+        let start = try parseStreamBound(first, isStart: true)
+        let end = try parseStreamBound(first + 1, isStart: false)
+        let group = try groupFromArguments().group
         var pending = group.pending
         if first + 3 < arguments.count {
             pending = group.consumers[arguments[first + 3]]?.pending ?? EntryIDs()
@@ -83,14 +83,14 @@ extension Keyspace {
 
     // MARK: Claiming
 
-    private struct Claim {
+    private struct ClaimOptions {
         var time: Int64
         /// The delivery count to set (RETRYCOUNT). If negative, the count is incremented, unless JUSTID is given.
         var count: Int64 = -1
         var isJustID = false
     }
 
-    private func claimNumber(_ index: Int, _ what: String) throws(RedisError) -> Int64 {
+    private func parseClaimInteger(_ index: Int, _ what: String) throws(RedisError) -> Int64 {
         guard let number = arguments[index].integer else {
             throw RedisError("Invalid \(what) argument for \(commandName.uppercased())")
         }
@@ -98,47 +98,49 @@ extension Keyspace {
     }
 
     /// Assigns an entry to the consumer named by `arguments[3]`.
-    private mutating func take(_ entry: StreamObject.Entry, _ claim: Claim, _ open: OpenGroup) {
-        see(arguments[3], open)
+    private mutating func claimEntry(
+        _ entry: StreamObject.Entry, _ claim: ClaimOptions, _ open: StreamGroupContext
+    ) {
+        touchConsumer(arguments[3], open)
         let count = open.group.delivery(of: entry.id)?.count ?? 1
         // Claiming doesn't change whether the group still has to deliver the entry as new.
-        let isRecorded = entry.id > open.group.start && !open.group.isDue(entry)
+        let isRecorded = entry.id > open.group.start && !open.group.needsDelivery(entry)
         let delivery = StreamGroup.Delivery(
             consumer: arguments[3], time: claim.time,
             count: claim.count >= 0 ? claim.count : claim.isJustID ? count : count &+ 1,
             fingerprint: isRecorded ? entry.fingerprint : 0)
-        change(open, .delivery(entry.id, delivery))
-        if open.group.done[entry.id] != nil { change(open, .done(entry.id, fingerprint: nil)) }
+        applyGroupChange(open, .delivery(entry.id, delivery))
+        if open.group.done[entry.id] != nil { applyGroupChange(open, .done(entry.id, fingerprint: nil)) }
     }
 
-    private mutating func write(claimed entries: [StreamObject.Entry], _ claim: Claim) {
+    private mutating func write(claimed entries: [StreamObject.Entry], _ claim: ClaimOptions) {
         reply.array(entries.count)
         for entry in entries { if claim.isJustID { reply.bulk(entry.id.text) } else { write(entry) } }
     }
 
     mutating func claimEntries() throws(RedisError) {
-        let open = try pendingGroup()
-        let idle = max(try claimNumber(4, "min-idle-time"), 0)
+        let open = try groupFromArguments()
+        let idle = max(try parseClaimInteger(4, "min-idle-time"), 0)
         var (ids, position): ([EntryID], Int) = ([], 5)
         while position < arguments.count, let id = try? Keyspace.streamID(arguments[position], sequence: 0) {
             ids.append(id)
             position += 1
         }
-        var (claim, forces, last) = (Claim(time: now), false, EntryID.least)
+        var (claim, forces, last) = (ClaimOptions(time: now), false, EntryID.least)
         while position < arguments.count {
             let word = arguments[position]
             let hasMore = position + 1 < arguments.count
             position += 1
-            if word.isWord("force") || word.isWord("justid") {
-                if word.isWord("force") { forces = true } else { claim.isJustID = true }
+            if word.equalsKeyword("force") || word.equalsKeyword("justid") {
+                if word.equalsKeyword("force") { forces = true } else { claim.isJustID = true }
                 continue
-            } else if word.isWord("idle"), hasMore {
-                claim.time = now &- (try claimNumber(position, "IDLE option"))
-            } else if word.isWord("time"), hasMore {
-                claim.time = try claimNumber(position, "TIME option")
-            } else if word.isWord("retrycount"), hasMore {
-                claim.count = try claimNumber(position, "RETRYCOUNT option")
-            } else if word.isWord("lastid"), hasMore {
+            } else if word.equalsKeyword("idle"), hasMore {
+                claim.time = now &- (try parseClaimInteger(position, "IDLE option"))
+            } else if word.equalsKeyword("time"), hasMore {
+                claim.time = try parseClaimInteger(position, "TIME option")
+            } else if word.equalsKeyword("retrycount"), hasMore {
+                claim.count = try parseClaimInteger(position, "RETRYCOUNT option")
+            } else if word.equalsKeyword("lastid"), hasMore {
                 last = try Keyspace.streamID(arguments[position], sequence: 0)
             } else {
                 throw RedisError("Unrecognized XCLAIM option '", word, "'")
@@ -147,39 +149,39 @@ extension Keyspace {
         }
         if claim.time < 0 || claim.time > now { claim.time = now }
         if last > open.group.position.id {
-            move(open, to: StreamGroup.Position(id: last, read: open.group.position.read))
+            setGroupPosition(open, to: StreamGroup.Position(id: last, read: open.group.position.read))
         }
         var claimed: [StreamObject.Entry] = []
         for id in ids {
             guard let entry = open.stream.entry(id) else {
-                release(id, open)
+                removePendingEntry(id, open)
                 continue
             }
             guard open.group.delivery(of: id).map({ isIdle($0, for: idle) }) ?? forces else { continue }
-            take(entry, claim, open)
+            claimEntry(entry, claim, open)
             claimed.append(entry)
         }
-        finish(open)
+        noteGroupChanged(open)
         write(claimed: claimed, claim)
     }
 
     mutating func claimIdleEntries() throws(RedisError) {
-        let idle = max(try claimNumber(4, "min-idle-time"), 0)
-        let start = try bound(5, isStart: true)
-        var (claim, most, position) = (Claim(time: now), 100, 6)
+        let idle = max(try parseClaimInteger(4, "min-idle-time"), 0)
+        let start = try parseStreamBound(5, isStart: true)
+        var (claim, most, position) = (ClaimOptions(time: now), 100, 6)
         while position < arguments.count {
-            if arguments[position].isWord("count"), position + 1 < arguments.count {
+            if arguments[position].equalsKeyword("count"), position + 1 < arguments.count {
                 position += 1
                 most = Int(arguments[position].integer ?? 0)
                 guard (1...Int.max / 16).contains(most) else { throw RedisError("COUNT must be > 0") }
-            } else if arguments[position].isWord("justid") {
+            } else if arguments[position].equalsKeyword("justid") {
                 claim.isJustID = true
             } else {
                 throw .syntax
             }
             position += 1
         }
-        let open = try pendingGroup()
+        let open = try groupFromArguments()
         var (claimed, deleted): ([StreamObject.Entry], [EntryID]) = ([], [])
         // Scan at most ten entries for each requested one.
         var next = open.group.pending.positions(from: start).lowerBound
@@ -188,16 +190,16 @@ extension Keyspace {
             let id = open.group.pending[next]
             looks -= 1
             guard let entry = open.stream.entry(id) else {
-                release(id, open)
+                removePendingEntry(id, open)
                 deleted.append(id)
                 continue
             }
             next += 1
             guard let delivery = open.group.delivery(of: id), isIdle(delivery, for: idle) else { continue }
-            take(entry, claim, open)
+            claimEntry(entry, claim, open)
             claimed.append(entry)
         }
-        finish(open)
+        noteGroupChanged(open)
         reply.array(3)
         reply.bulk((next < open.group.pending.count ? open.group.pending[next] : .least).text)
         write(claimed: claimed, claim)

@@ -1,7 +1,7 @@
 // XREAD and XREADGROUP, blocking and non-blocking.
 
 /// The XREADGROUP options that apply to each of its streams.
-struct GroupRead {
+struct ConsumerGroupRead {
     var group: ByteString
     var consumer: ByteString
     var count: Int
@@ -28,9 +28,9 @@ extension Keyspace {
             guard position < arguments.count else { throw .syntax }
             let word = arguments[position]
             let more = arguments.count - position - 1
-            if word.isWord("count"), more > 0 {
-                options.count = Int(max(try integer(position + 1), 0))
-            } else if word.isWord("block"), more > 0 {
+            if word.equalsKeyword("count"), more > 0 {
+                options.count = Int(max(try integerArgument(position + 1), 0))
+            } else if word.equalsKeyword("block"), more > 0 {
                 if isInScript {
                     throw RedisError(
                         "", arguments[0], " command is not allowed with BLOCK option from scripts")
@@ -40,20 +40,20 @@ extension Keyspace {
                 }
                 guard given >= 0 else { throw RedisError("timeout is negative") }
                 options.block = given
-            } else if word.isWord("streams"), more > 0 {
+            } else if word.equalsKeyword("streams"), more > 0 {
                 guard more % 2 == 0 else {
                     throw RedisError(
                         "Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified."
                     )
                 }
                 options.keys = position + 1
-            } else if word.isWord("noack") || word.isWord("group") && more > 1 {
+            } else if word.equalsKeyword("noack") || word.equalsKeyword("group") && more > 1 {
                 guard asGroup else {
                     throw RedisError(
                         "The \(word.text.uppercased()) option is only supported by XREADGROUP. "
                             + "You called XREAD instead.")
                 }
-                if word.isWord("group") {
+                if word.equalsKeyword("group") {
                     options.member = (arguments[position + 1], arguments[position + 2])
                     position += 1
                 } else {
@@ -71,7 +71,7 @@ extension Keyspace {
 
     /// Returns the consumer group that the command `words` reads with, or nil if it isn't a valid XREADGROUP.
     mutating func group(readBy words: ContiguousArray<ByteString>) -> ByteString? {
-        guard words.first?.isWord("xreadgroup") == true else { return nil }
+        guard words.first?.equalsKeyword("xreadgroup") == true else { return nil }
         let before = arguments
         defer { arguments = before }
         arguments = words
@@ -84,15 +84,15 @@ extension Keyspace {
         let keys = Array(arguments[options.keys..<options.keys + number])
         var streams: [(key: ByteString, object: StreamObject?, after: EntryID)] = []
         for (key, position) in zip(keys, arguments.suffix(number)) {
-            let object = try streamToRead(key)
+            let object = try findStreamForRead(key)
             if let member = options.member, object?.group(member.group) == nil {
                 throw .noGroup(key, member.group, " in XREADGROUP with GROUP option")
             }
-            streams.append((key, object, try Keyspace.position(position, object, asGroup: asGroup)))
+            streams.append((key, object, try Keyspace.parseStartID(position, object, asGroup: asGroup)))
         }
         let most = options.count == 0 ? Int.max : options.count
         var read = options.member.map {
-            GroupRead(
+            ConsumerGroupRead(
                 group: $0.group, consumer: $0.consumer, count: most,
                 needsAcknowledgement: options.needsAcknowledgement)
         }
@@ -107,19 +107,19 @@ extension Keyspace {
                 served += 1
             }
         }
-        guard served == 0 else { return insertHead(served, at: start) }
+        guard served == 0 else { return insertReplyHeader(served, at: start) }
         guard let block = options.block, mayWait else { return reply.nullArray() }
         let count = options.count == 0 ? Keyspace.entriesAfterWait : most
         read?.count = count
         let after: [ByteString: EntryID] = Dictionary(streams.map { ($0.key, $0.after) }) { first, _ in first
         }
-        wait = Wait(
+        wait = BlockingCondition(
             keys: keys, purpose: read.map { .readGroup($0) } ?? .read(after: after, count: count),
             timeout: block)
     }
 
     /// Parses the ID after which to read. `$` is the stream's last ID, and `>` is represented by the greatest ID.
-    private static func position(
+    private static func parseStartID(
         _ text: ByteString, _ object: StreamObject?, asGroup: Bool
     ) throws(RedisError) -> EntryID {
         if text == "$" {
@@ -138,11 +138,11 @@ extension Keyspace {
 
     // MARK: Replies
 
-    private mutating func insertHead(_ streams: Int, at start: Int) {
+    private mutating func insertReplyHeader(_ streams: Int, at start: Int) {
         reply.bytes.insert(contentsOf: "\(reply.isRESP3 ? "%" : "*")\(streams)\r\n".utf8, at: start)
     }
 
-    private mutating func writeHead(of key: ByteString, entries: Int) {
+    private mutating func writeStreamHeader(of key: ByteString, entries: Int) {
         if !reply.isRESP3 { reply.array(2) }
         reply.bulk(key)
         reply.array(entries)
@@ -154,7 +154,7 @@ extension Keyspace {
     {
         let positions = ((after.next.map(object.position) ?? object.count)..<object.count).prefix(count)
         guard !positions.isEmpty else { return false }
-        writeHead(of: key, entries: positions.count)
+        writeStreamHeader(of: key, entries: positions.count)
         for position in positions { write(object[position]) }
         return true
     }
@@ -162,28 +162,28 @@ extension Keyspace {
     /// Delivers new entries for `>`, and otherwise the consumer's pending entries above `after`. Returns false if there are no
     /// new entries for `>`.
     private mutating func deliver(
-        _ read: GroupRead, of key: ByteString, _ object: StreamObject, after: EntryID
+        _ read: ConsumerGroupRead, of key: ByteString, _ object: StreamObject, after: EntryID
     ) -> Bool {
         guard let group = object.group(read.group) else { return false }
-        let open = OpenGroup(key: key, stream: object, group: group)
+        let open = StreamGroupContext(key: key, stream: object, group: group)
         if let first = after.next {
-            see(read.consumer, open)
-            deliverAgain(read, from: first, open)
+            touchConsumer(read.consumer, open)
+            redeliverPending(read, from: first, open)
         } else {
-            let positions = object.due(for: group, atMost: read.count)
+            let positions = object.undeliveredIndices(for: group, atMost: read.count)
             guard !positions.isEmpty else { return false }
-            see(read.consumer, open)
+            touchConsumer(read.consumer, open)
             deliver(positions, read, open)
         }
-        finish(open)
+        noteGroupChanged(open)
         return true
     }
 
-    private mutating func deliver(_ positions: [Int], _ read: GroupRead, _ open: OpenGroup) {
+    private mutating func deliver(_ positions: [Int], _ read: ConsumerGroupRead, _ open: StreamGroupContext) {
         let stream = open.stream
         let unknown = StreamGroup.Position.unknown
         var position = open.group.position
-        writeHead(of: open.key, entries: positions.count)
+        writeStreamHeader(of: open.key, entries: positions.count)
         for index in positions {
             let entry = stream[index]
             write(entry)
@@ -196,21 +196,23 @@ extension Keyspace {
             if read.needsAcknowledgement {
                 let delivery = StreamGroup.Delivery(
                     consumer: read.consumer, time: now, count: 1, fingerprint: fingerprint)
-                change(open, .delivery(entry.id, delivery))
+                applyGroupChange(open, .delivery(entry.id, delivery))
             } else if settings.hasReplicas {
-                change(open, .done(entry.id, fingerprint: fingerprint))
+                applyGroupChange(open, .done(entry.id, fingerprint: fingerprint))
             }
         }
-        if settings.hasReplicas { return change(open, .progress(position)) }
+        if settings.hasReplicas { return applyGroupChange(open, .progress(position)) }
         // A store that used to be eventually consistent may still have undelivered entries below the highest delivered ID.
         position.id = stream[positions[positions.count - 1]].id
-        move(open, to: position)
+        setGroupPosition(open, to: position)
     }
 
-    private mutating func deliverAgain(_ read: GroupRead, from first: EntryID, _ open: OpenGroup) {
+    private mutating func redeliverPending(
+        _ read: ConsumerGroupRead, from first: EntryID, _ open: StreamGroupContext
+    ) {
         let pending = open.group.consumers[read.consumer]?.pending ?? EntryIDs()
         let positions = pending.positions(from: first).prefix(read.count)
-        writeHead(of: open.key, entries: positions.count)
+        writeStreamHeader(of: open.key, entries: positions.count)
         for id in positions.map({ pending[$0] }) {
             guard let entry = open.stream.entry(id), var delivery = open.group.delivery(of: id) else {
                 reply.array(2)
@@ -220,37 +222,39 @@ extension Keyspace {
             }
             write(entry)
             (delivery.time, delivery.count) = (now, delivery.count &+ 1)
-            change(open, .delivery(id, delivery))
+            applyGroupChange(open, .delivery(id, delivery))
         }
     }
 
     // MARK: Serving blocked reads
 
     /// Replies to a blocked XREAD. Returns false if there are no entries for it yet.
-    mutating func serve(_ object: StreamObject, of key: ByteString, after: EntryID, count: Int) -> Bool {
+    mutating func serveBlockedRead(_ object: StreamObject, of key: ByteString, after: EntryID, count: Int)
+        -> Bool
+    {
         let start = reply.bytes.count
         guard write(object, of: key, after: after, count: count) else { return false }
-        insertHead(1, at: start)
+        insertReplyHeader(1, at: start)
         return true
     }
 
     /// Replies to a blocked XREADGROUP. Returns false if it must keep waiting.
-    mutating func serve(_ read: GroupRead, from key: ByteString) -> Bool {
+    mutating func serveBlockedRead(_ read: ConsumerGroupRead, from key: ByteString) -> Bool {
         let start = reply.bytes.count
         if let index = find(key), case .stream(let object) = value(at: index), object.group(read.group) != nil
         {
             guard deliver(read, of: key, object, after: .greatest) else { return false }
-            insertHead(1, at: start)
+            insertReplyHeader(1, at: start)
         } else {
             // The stream may still exist, because an expired key isn't removed while a job holds it.
-            guard let error = loss(of: read.group, key, in: selected) else { return false }
+            guard let error = missingGroupError(of: read.group, key, in: selected) else { return false }
             reply.error(error.text)
         }
         return true
     }
 
     /// Returns the error for a blocked reader whose stream or group was deleted, or nil if both exist.
-    func loss(of group: ByteString, _ key: ByteString, in database: Int) -> RedisError? {
+    func missingGroupError(of group: ByteString, _ key: ByteString, in database: Int) -> RedisError? {
         guard case .stream(let object)? = databases[database].items[key]?.value else {
             return RedisError(coded: "UNBLOCKED the stream key no longer exists")
         }

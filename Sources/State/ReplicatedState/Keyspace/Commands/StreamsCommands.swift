@@ -15,13 +15,13 @@ import Primitives
 extension Keyspace {
     // MARK: Lookup
 
-    mutating func streamToRead(_ key: ByteString) throws(RedisError) -> StreamObject? {
-        guard let index = findToRead(key) else { return nil }
+    mutating func findStreamForRead(_ key: ByteString) throws(RedisError) -> StreamObject? {
+        guard let index = findForRead(key) else { return nil }
         guard case .stream(let object) = value(at: index) else { throw .wrongType }
         return object
     }
 
-    mutating func streamToChange(
+    mutating func findStreamForWrite(
         _ key: ByteString
     ) throws(RedisError) -> (index: Int, object: StreamObject)? {
         guard let index = find(key) else { return nil }
@@ -31,35 +31,35 @@ extension Keyspace {
 
     // MARK: Adding
 
-    mutating func addEntry() throws(RedisError) {
+    mutating func addStreamEntry() throws(RedisError) {
         let key = arguments[1]
         var position = 2
         var makes = true
-        let trimming = try trimming(&position) { argument in
-            guard argument.isWord("nomkstream") else { return false }
+        let trimming = try parseTrimOptions(&position) { argument in
+            guard argument.equalsKeyword("nomkstream") else { return false }
             makes = false
             return true
         }
-        guard position < arguments.count else { throw .arity(commandName) }
+        guard position < arguments.count else { throw .wrongArgumentCount(commandName) }
         let wanted = try NewStreamID(arguments[position])
         guard arguments.count - position >= 3, (arguments.count - position) % 2 == 1 else {
-            throw .arity(commandName)
+            throw .wrongArgumentCount(commandName)
         }
         if wanted == .exact(.least) {
             throw RedisError("The ID specified in XADD must be greater than 0-0")
         }
-        let found = try streamToChange(key)
+        let found = try findStreamForWrite(key)
         if found == nil, !makes { return reply.null() }
         let object = found?.object ?? StreamObject()
         let id = try newID(wanted, after: object.last, isNew: found == nil)
         let index = found?.index ?? add(key, .stream(object))
         let words = Array(arguments[(position + 1)...])
         object.set(id, words)
-        record(.setEntry(stored(key), id: id.bytes, StreamWords.packed(words)))
+        record(.setEntry(mutationKey(key), id: id.bytes, StreamEntryCoding.packed(words)))
         notify(.stream, "xadd", key)
         if let trimming, trim(key, object, trimming) > 0 { notify(.stream, "xtrim", key) }
-        changed(at: index)
-        noteReady(key)
+        markChanged(at: index)
+        markKeyReady(key)
         reply.bulk(id.text)
     }
 
@@ -72,7 +72,9 @@ extension Keyspace {
             if text.bytes == [UInt8(ascii: "*")] {
                 self = .time
             } else if text.bytes.suffix(2) == [UInt8(ascii: "-"), UInt8(ascii: "*")] {
-                guard let milliseconds = Keyspace.unsigned(text.bytes.dropLast(2)) else { throw .streamID }
+                guard let milliseconds = Keyspace.parseUnsigned(text.bytes.dropLast(2)) else {
+                    throw .streamID
+                }
                 self = .within(milliseconds: milliseconds)
             } else {
                 self = .exact(try Keyspace.streamID(text, sequence: 0))
@@ -112,7 +114,7 @@ extension Keyspace {
 
     // MARK: Trimming
 
-    private struct Trimming {
+    private struct TrimOptions {
         var least: EntryID?
         var count: Int?
         var isApproximate = false
@@ -121,13 +123,13 @@ extension Keyspace {
 
     /// Parses MAXLEN and MINID with their options, and any that `other` accepts, and advances `index` past them. Without `other`
     /// nothing may follow.
-    private func trimming(
+    private func parseTrimOptions(
         _ index: inout Int, other: ((ByteString) -> Bool)? = nil
-    ) throws(RedisError) -> Trimming? {
-        var (trimming, isGiven) = (Trimming(), false)
+    ) throws(RedisError) -> TrimOptions? {
+        var (trimming, isGiven) = (TrimOptions(), false)
         while index < arguments.count {
-            let isCount = arguments[index].isWord("maxlen")
-            if isCount || arguments[index].isWord("minid"), index + 1 < arguments.count {
+            let isCount = arguments[index].equalsKeyword("maxlen")
+            if isCount || arguments[index].equalsKeyword("minid"), index + 1 < arguments.count {
                 if isGiven {
                     throw RedisError(
                         "syntax error, MAXLEN and MINID options at the same time are not compatible")
@@ -144,7 +146,7 @@ extension Keyspace {
                 } else {
                     trimming.least = try Keyspace.streamID(arguments[index], sequence: 0)
                 }
-            } else if arguments[index].isWord("limit"), index + 1 < arguments.count {
+            } else if arguments[index].equalsKeyword("limit"), index + 1 < arguments.count {
                 index += 1
                 guard let limit = arguments[index].integer else { throw .notInteger }
                 guard limit >= 0 else { throw RedisError("The LIMIT argument must be >= 0.") }
@@ -167,7 +169,7 @@ extension Keyspace {
 
     /// Trims the stream, and returns the number of removed entries. Approximate trimming removes whole nodes, as if the stream
     /// had always been divided into nodes of `streamNodeEntries` entries.
-    private mutating func trim(_ key: ByteString, _ object: StreamObject, _ trimming: Trimming) -> Int {
+    private mutating func trim(_ key: ByteString, _ object: StreamObject, _ trimming: TrimOptions) -> Int {
         var excess = 0
         if let count = trimming.count { excess = max(object.count - count, 0) }
         if let least = trimming.least { excess = object.position(of: least) }
@@ -191,11 +193,13 @@ extension Keyspace {
 
     mutating func trimStream() throws(RedisError) {
         var position = 2
-        guard let trimming = try trimming(&position), position == arguments.count else { throw .syntax }
-        guard let (index, object) = try streamToChange(arguments[1]) else { return reply.integer(0) }
+        guard let trimming = try parseTrimOptions(&position), position == arguments.count else {
+            throw .syntax
+        }
+        guard let (index, object) = try findStreamForWrite(arguments[1]) else { return reply.integer(0) }
         let count = trim(arguments[1], object, trimming)
         if count > 0 {
-            changed(at: index)
+            markChanged(at: index)
             notify(.stream, "xtrim", arguments[1])
         }
         reply.integer(count)
@@ -204,13 +208,15 @@ extension Keyspace {
     /// Removes an entry. The stream's last ID is preserved, even if it belongs to that entry.
     private mutating func removeEntry(_ id: EntryID, of key: ByteString, _ object: StreamObject) {
         if id == object.last || object.count == 1 {
-            record(.setEntry(stored(key), id: EntryID.least.bytes, object.last.bytes))
-            object.setLast(object.last)
+            record(.setEntry(mutationKey(key), id: EntryID.least.bytes, object.last.bytes))
+            object.setLastID(object.last)
         }
         object.remove(id)
-        record(.removeEntry(stored(key), id: id.bytes))
+        record(.removeEntry(mutationKey(key), id: id.bytes))
         guard object.groups.values.contains(where: { $0.done[id] != nil }) else { return }
-        for group in object.sortedGroups { forgetDone(id, OpenGroup(key: key, stream: object, group: group)) }
+        for group in object.sortedGroups {
+            removeDoneRecord(id, StreamGroupContext(key: key, stream: object, group: group))
+        }
     }
 
     /// Adds to the stream's count of removed entries. Does nothing if a replica runs release 0.1.0, which would lose the count.
@@ -220,17 +226,17 @@ extension Keyspace {
         guard !strong.hasOlder else { return }
         object.removed &+= Int64(count)
         object.highestDeleted = max(object.highestDeleted, deleted)
-        record(object.removals(of: stored(key)))
+        record(object.removalCountersMutation(of: mutationKey(key)))
         // Clean up the records left over when one replica acknowledged an entry while another removed it.
         for group in object.sortedGroups where group.done.count > 2 * object.count {
             for id in group.done.keys.sorted() where !object.contains(id) {
-                forgetDone(id, OpenGroup(key: key, stream: object, group: group))
+                removeDoneRecord(id, StreamGroupContext(key: key, stream: object, group: group))
             }
         }
     }
 
-    mutating func deleteEntries() throws(RedisError) {
-        guard let (index, object) = try streamToChange(arguments[1]) else { return reply.integer(0) }
+    mutating func deleteStreamEntries() throws(RedisError) {
+        guard let (index, object) = try findStreamForWrite(arguments[1]) else { return reply.integer(0) }
         var ids: [EntryID] = []
         for index in 2..<arguments.count { ids.append(try Keyspace.streamID(arguments[index], sequence: 0)) }
         var (count, highest) = (0, EntryID.least)
@@ -241,7 +247,7 @@ extension Keyspace {
         }
         if count > 0 {
             noteRemovals(count, of: arguments[1], object, deleted: highest)
-            changed(at: index)
+            markChanged(at: index)
             notify(.stream, "xdel", arguments[1])
         }
         reply.integer(count)
@@ -255,48 +261,48 @@ extension Keyspace {
         var (added, deleted): (Int64?, EntryID) = (nil, .least)
         for index in stride(from: 3, to: arguments.count, by: 2) {
             guard index + 1 < arguments.count else { throw .syntax }
-            if arguments[index].isWord("entriesadded") {
-                added = try integer(index + 1)
+            if arguments[index].equalsKeyword("entriesadded") {
+                added = try integerArgument(index + 1)
                 guard added ?? 0 >= 0 else { throw RedisError("entries_added must be positive") }
-            } else if arguments[index].isWord("maxdeletedid") {
+            } else if arguments[index].equalsKeyword("maxdeletedid") {
                 deleted = try Keyspace.streamID(arguments[index + 1], sequence: 0)
                 guard id >= deleted else { throw smaller("ID", "provided max_deleted_entry_id") }
             } else {
                 throw .syntax
             }
         }
-        guard let (index, object) = try streamToChange(arguments[1]) else { throw .noKey }
+        guard let (index, object) = try findStreamForWrite(arguments[1]) else { throw .noKey }
         if object.count > 0, id < object[object.count - 1].id {
             throw smaller("ID", "target stream top item")
         }
         if let added, added < object.count { throw smaller("entries_added", "target stream length") }
-        object.setLast(id)
-        record(.setEntry(stored(arguments[1]), id: EntryID.least.bytes, id.bytes))
+        object.setLastID(id)
+        record(.setEntry(mutationKey(arguments[1]), id: EntryID.least.bytes, id.bytes))
         if added != nil || deleted != .least, !strong.hasOlder {
             if let added { object.removed = added - Int64(object.count) }
             if deleted != .least { object.highestDeleted = deleted }
-            record(object.removals(of: stored(arguments[1])))
+            record(object.removalCountersMutation(of: mutationKey(arguments[1])))
         }
-        changed(at: index)
+        markChanged(at: index)
         notify(.stream, "xsetid", arguments[1])
         reply.ok()
     }
 
     // MARK: Reading
 
-    mutating func countEntries() throws(RedisError) {
-        reply.integer(try streamToRead(arguments[1])?.count ?? 0)
+    mutating func countStreamEntries() throws(RedisError) {
+        reply.integer(try findStreamForRead(arguments[1])?.count ?? 0)
     }
 
-    mutating func entries(reversed: Bool) throws(RedisError) {
-        let start = try bound(reversed ? 3 : 2, isStart: true)
-        let end = try bound(reversed ? 2 : 3, isStart: false)
+    mutating func replyWithStreamRange(reversed: Bool) throws(RedisError) {
+        let start = try parseStreamBound(reversed ? 3 : 2, isStart: true)
+        let end = try parseStreamBound(reversed ? 2 : 3, isStart: false)
         var most = Int.max
         for index in stride(from: 4, to: arguments.count, by: 2) {
-            guard index + 1 < arguments.count, arguments[index].isWord("count") else { throw .syntax }
-            most = Int(max(try integer(index + 1), 0))
+            guard index + 1 < arguments.count, arguments[index].equalsKeyword("count") else { throw .syntax }
+            most = Int(max(try integerArgument(index + 1), 0))
         }
-        guard let object = try streamToRead(arguments[1]) else { return reply.emptyArray() }
+        guard let object = try findStreamForRead(arguments[1]) else { return reply.emptyArray() }
         if most == 0 { return reply.nullArray() }
         guard start <= end else { return reply.emptyArray() }
         let first = object.position(of: start)
@@ -315,7 +321,7 @@ extension Keyspace {
     }
 
     /// Parses a bound of XRANGE: an id, an exclusive id, `-` or `+`.
-    func bound(_ index: Int, isStart: Bool) throws(RedisError) -> EntryID {
+    func parseStreamBound(_ index: Int, isStart: Bool) throws(RedisError) -> EntryID {
         let text = arguments[index]
         guard text.first == UInt8(ascii: "(") else {
             return try Keyspace.streamID(text, sequence: isStart ? 0 : .max, knowsEnds: true)
@@ -338,14 +344,14 @@ extension Keyspace {
         if bytes == [UInt8(ascii: "-")], knowsEnds { return .least }
         if bytes == [UInt8(ascii: "+")], knowsEnds { return .greatest }
         let dash = bytes.firstIndex(of: UInt8(ascii: "-")) ?? bytes.count
-        guard let milliseconds = unsigned(bytes[..<dash]) else { throw .streamID }
+        guard let milliseconds = parseUnsigned(bytes[..<dash]) else { throw .streamID }
         if dash == bytes.count { return EntryID(milliseconds: milliseconds, sequence: sequence) }
-        guard let sequence = unsigned(bytes[(dash + 1)...]) else { throw .streamID }
+        guard let sequence = parseUnsigned(bytes[(dash + 1)...]) else { throw .streamID }
         return EntryID(milliseconds: milliseconds, sequence: sequence)
     }
 
     /// Parses a decimal number. Returns nil if a byte isn't a digit or the number overflows.
-    private static func unsigned(_ digits: ArraySlice<UInt8>) -> UInt64? {
+    private static func parseUnsigned(_ digits: ArraySlice<UInt8>) -> UInt64? {
         guard !digits.isEmpty, digits.count <= 20 else { return nil }
         var value: UInt64 = 0
         for digit in digits {

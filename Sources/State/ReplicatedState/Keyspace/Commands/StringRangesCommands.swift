@@ -6,40 +6,40 @@ extension Keyspace {
         let more = arguments[2]
         guard let index = find(key) else {
             add(key, Value(string: more))
-            record(.editString(stored(key), more))
+            record(.editString(mutationKey(key), more))
             notify(.string, "append", key)
             return reply.integer(more.count)
         }
-        guard let length = value(at: index).stringCount else { throw .wrongType }
+        guard let length = value(at: index).stringLength else { throw .wrongType }
         guard length + more.count <= settings.stringBytesMaximum else { throw .tooLong }
-        let whole = edit(at: index) { $0.append(contentsOf: more.bytes) }
-        record(.editString(stored(key), whole))
+        let whole = editString(at: index) { $0.append(contentsOf: more.bytes) }
+        record(.editString(mutationKey(key), whole))
         notify(.string, "append", key)
         reply.integer(whole.count)
     }
 
     mutating func setRange() throws(RedisError) {
-        let offset = try integer(2)
+        let offset = try integerArgument(2)
         guard offset >= 0 else { throw RedisError("offset is out of range") }
         let key = arguments[1]
         let piece = arguments[3]
         let existing = find(key)
         var length = 0
         if let existing {
-            guard let count = value(at: existing).stringCount else { throw .wrongType }
+            guard let count = value(at: existing).stringLength else { throw .wrongType }
             length = count
         }
         guard piece.count > 0 else { return reply.integer(length) }
         guard offset <= settings.stringBytesMaximum - piece.count else { throw .tooLong }
         let index = existing ?? add(key, .raw(.empty))
         let start = Int(offset)
-        let whole = edit(at: index) { bytes in
+        let whole = editString(at: index) { bytes in
             if bytes.count < start + piece.count {
                 bytes.append(contentsOf: repeatElement(0, count: start + piece.count - bytes.count))
             }
             bytes.replaceSubrange(start..<start + piece.count, with: piece.bytes)
         }
-        record(.editString(stored(key), whole))
+        record(.editString(mutationKey(key), whole))
         notify(.string, "setrange", key)
         reply.integer(whole.count)
     }
@@ -47,27 +47,27 @@ extension Keyspace {
     /// Modifies a string's bytes, in place unless they are shared, and returns the new string.
     ///
     /// - Parameter notes: whether to mark the key as changed. If false, the caller must do so.
-    mutating func edit(
+    mutating func editString(
         at index: Int, notes: Bool = true, _ change: (inout [UInt8]) -> Void
     ) -> ByteString {
         var whole = value(at: index).string ?? .empty
         databases[selected].items[index].value.value = .integer(0)
         change(&whole.bytes)
         databases[selected].items[index].value.value = .raw(whole)
-        if notes { changed(at: index) }
+        if notes { markChanged(at: index) }
         return whole
     }
 
-    mutating func length() throws(RedisError) {
-        guard let index = findToRead(arguments[1]) else { return reply.integer(0) }
-        guard let length = value(at: index).stringCount else { throw .wrongType }
+    mutating func replyWithStringLength() throws(RedisError) {
+        guard let index = findForRead(arguments[1]) else { return reply.integer(0) }
+        guard let length = value(at: index).stringLength else { throw .wrongType }
         reply.integer(length)
     }
 
     mutating func getRange() throws(RedisError) {
-        let start = try integer(2)
-        let end = try integer(3)
-        guard let string = try stringToRead(arguments[1]) else { return reply.bulk(ByteString.empty) }
+        let start = try integerArgument(2)
+        let end = try integerArgument(3)
+        guard let string = try findStringForRead(arguments[1]) else { return reply.bulk(ByteString.empty) }
         if start < 0, end < 0, start > end { return reply.bulk(ByteString.empty) }
         let count = Int64(string.count)
         let first = max(start < 0 ? start &+ count : start, 0)
@@ -79,7 +79,7 @@ extension Keyspace {
     }
 
     mutating func longestCommonSubsequence() throws(RedisError) {
-        let values = (valueToRead(arguments[1]), valueToRead(arguments[2]))
+        let values = (findValueForRead(arguments[1]), findValueForRead(arguments[2]))
         let notStrings = RedisError("The specified keys must contain string values")
         if let value = values.0, value.kind != .string { throw notStrings }
         if let value = values.1, value.kind != .string { throw notStrings }
@@ -90,14 +90,14 @@ extension Keyspace {
         var position = 3
         while position < arguments.count {
             let word = arguments[position]
-            if word.isWord("idx") {
+            if word.equalsKeyword("idx") {
                 wantsRanges = true
-            } else if word.isWord("len") {
+            } else if word.equalsKeyword("len") {
                 wantsLength = true
-            } else if word.isWord("withmatchlen") {
+            } else if word.equalsKeyword("withmatchlen") {
                 wantsLengths = true
-            } else if word.isWord("minmatchlen"), position + 1 < arguments.count {
-                least = Int(max(try integer(position + 1), 0))
+            } else if word.equalsKeyword("minmatchlen"), position + 1 < arguments.count {
+                least = Int(max(try integerArgument(position + 1), 0))
                 position += 1
             } else {
                 throw .syntax
@@ -116,8 +116,8 @@ extension Keyspace {
         }
         let common = CommonSubsequence(a, b)
         if wantsLength { return reply.integer(common.length) }
-        guard wantsRanges else { return reply.bulk(ByteString(common.walk().bytes)) }
-        let ranges = common.walk().ranges.filter { $0.count >= least }
+        guard wantsRanges else { return reply.bulk(ByteString(common.backtrack().bytes)) }
+        let ranges = common.backtrack().ranges.filter { $0.count >= least }
         reply.map(2)
         reply.bulk("matches")
         reply.array(ranges.count)
@@ -137,7 +137,7 @@ extension Keyspace {
 
 extension Value {
     /// A string's length in bytes; nil for other types.
-    var stringCount: Int? {
+    var stringLength: Int? {
         switch self {
         case .integer(let number): DecimalText.width(of: number)
         case .text(let text), .raw(let text): text.count
@@ -178,7 +178,7 @@ private struct CommonSubsequence {
     }
 
     /// Backtracks from the end of both strings, as Redis does, so that ties between equally long subsequences resolve in the same way.
-    func walk() -> (bytes: [UInt8], ranges: [Range]) {
+    func backtrack() -> (bytes: [UInt8], ranges: [Range]) {
         var i = a.count
         var j = b.count
         var bytes: [UInt8] = []

@@ -4,7 +4,7 @@ import Primitives
 
 extension Keyspace {
     mutating func get() throws(RedisError) {
-        guard let index = findToRead(arguments[1]) else { return reply.null() }
+        guard let index = findForRead(arguments[1]) else { return reply.null() }
         try write(stringAt: index)
     }
 
@@ -29,10 +29,10 @@ extension Keyspace {
             swap(&value, &arguments[2])
             return reply.ok()
         }
-        let options = arguments.count > 3 ? try setOptions(from: 3, isGet: false) : SetOptions()
+        let options = arguments.count > 3 ? try parseSetOptions(from: 3, isGet: false) : SetOptions()
         let expiry = try options.expiry(at: now, for: "set")
         let key = arguments[1]
-        let existing = options.returnsOld ? findToRead(key) : find(key)
+        let existing = options.returnsOld ? findForRead(key) : find(key)
         var old: Value?
         if options.returnsOld, let existing {
             old = value(at: existing)
@@ -61,7 +61,7 @@ extension Keyspace {
         _ bytes: ByteString, under key: ByteString, at existing: Int?, keepingExpiry: Bool = false
     ) -> Int {
         guard let existing else {
-            record(.setString(stored(key), bytes))
+            record(.setString(mutationKey(key), bytes))
             let index = add(key, Value(string: bytes))
             noteMutationPosition(index)
             notify(.string, "set", key)
@@ -69,17 +69,17 @@ extension Keyspace {
         }
         let old = databases[selected].items[existing].replaceString(
             bytes, at: now, hasReplicas: settings.hasReplicas)
-        grow(by: old.growth)
-        if let other = old.otherKind { discard(other, elements: other.pieces) }
+        adjustFootprint(by: old.growth)
+        if let other = old.otherKind { freeInBackgroundIfLarge(other, elements: other.storedElementCount) }
         // Record the table's copy of the key, so that the argument's copy can be freed.
-        let stored = stored(old.key)
+        let stored = mutationKey(old.key)
         if old.otherKind != nil {
             record(.delete(stored))
-            noteReady(key)
+            markKeyReady(key)
         }
         record(.setString(stored, bytes))
         noteMutationPosition(existing)
-        changed(key)
+        markChanged(key)
         notify(.string, "set", key)
         if old.expiry != Item.never {
             if !keepingExpiry {
@@ -96,7 +96,7 @@ extension Keyspace {
         if mutationPositions.count &+ 1 == mutations.count { mutationPositions.append(index) }
     }
 
-    mutating func setNew() throws(RedisError) {
+    mutating func setIfAbsent() throws(RedisError) {
         guard find(arguments[1]) == nil else { return reply.integer(0) }
         store(arguments[2], under: arguments[1], at: nil)
         reply.integer(1)
@@ -114,36 +114,36 @@ extension Keyspace {
     }
 
     mutating func getAndSet() throws(RedisError) {
-        let index = findToRead(arguments[1])
+        let index = findForRead(arguments[1])
         if let index { try write(stringAt: index) } else { reply.null() }
         store(arguments[2], under: arguments[1], at: index)
     }
 
     mutating func getAndDelete() throws(RedisError) {
-        guard let index = findToRead(arguments[1]) else { return reply.null() }
+        guard let index = findForRead(arguments[1]) else { return reply.null() }
         try write(stringAt: index)
-        remove(arguments[1], at: index, as: .delete(stored(arguments[1])))
+        remove(arguments[1], at: index, as: .delete(mutationKey(arguments[1])))
         notify(.generic, "del", arguments[1])
     }
 
     mutating func getAndExpire() throws(RedisError) {
-        let options = try setOptions(from: 2, isGet: true)
-        guard let index = findToRead(arguments[1]) else { return reply.null() }
+        let options = try parseSetOptions(from: 2, isGet: true)
+        guard let index = findForRead(arguments[1]) else { return reply.null() }
         guard value(at: index).kind == .string else { throw .wrongType }
         let expiry = try options.expiry(at: now, for: "getex")
         try write(stringAt: index)
         if let expiry {
             if options.isAbsolute, expiry < now {
-                remove(arguments[1], at: index, as: .delete(stored(arguments[1])))
+                remove(arguments[1], at: index, as: .delete(mutationKey(arguments[1])))
                 notify(.generic, "del", arguments[1])
             } else {
                 setExpiry(arguments[1], at: index, expiry)
-                changed(at: index)
+                markChanged(at: index)
                 notify(.generic, "expire", arguments[1])
             }
         } else if options.persists, item(at: index).expiry != Item.never {
             setExpiry(arguments[1], at: index, Item.never)
-            changed(at: index)
+            markChanged(at: index)
             notify(.generic, "persist", arguments[1])
         }
     }
@@ -152,11 +152,11 @@ extension Keyspace {
 
     mutating func getMany() {
         reply.array(arguments.count - 1)
-        for index in 1..<arguments.count { write(valueToRead(arguments[index])) }
+        for index in 1..<arguments.count { write(findValueForRead(arguments[index])) }
     }
 
     mutating func setMany(onlyNew: Bool) throws(RedisError) {
-        guard arguments.count % 2 == 1 else { throw .arity(commandName) }
+        guard arguments.count % 2 == 1 else { throw .wrongArgumentCount(commandName) }
         if onlyNew {
             for index in stride(from: 1, to: arguments.count, by: 2) where find(arguments[index]) != nil {
                 return reply.integer(0)
@@ -170,7 +170,7 @@ extension Keyspace {
 
     // MARK: Numbers
 
-    mutating func increase(by amount: Int64) throws(RedisError) {
+    mutating func increment(by amount: Int64) throws(RedisError) {
         let key = arguments[1]
         let index = find(key)
         var old: Int64 = 0
@@ -182,18 +182,18 @@ extension Keyspace {
         let (sum, over) = old.addingReportingOverflow(amount)
         if over { throw .overflow }
         if let index { replace(at: index, .integer(sum)) } else { add(key, .integer(sum)) }
-        record(.addToString(stored(key), amount))
+        record(.addToString(mutationKey(key), amount))
         notify(.string, "incrby", key)
         reply.integer(sum)
     }
 
-    mutating func increaseByArgument(isNegative: Bool) throws(RedisError) {
-        let amount = try integer(2)
+    mutating func incrementByArgument(isNegative: Bool) throws(RedisError) {
+        let amount = try integerArgument(2)
         if isNegative, amount == .min { throw RedisError("decrement would overflow") }
-        try increase(by: isNegative ? -amount : amount)
+        try increment(by: isNegative ? -amount : amount)
     }
 
-    mutating func increaseByFloat() throws(RedisError) {
+    mutating func incrementByFloat() throws(RedisError) {
         let key = arguments[1]
         let index = find(key)
         var old = ExtendedDouble.zero
@@ -207,7 +207,7 @@ extension Keyspace {
         guard sum.isFinite else { throw .notFinite }
         let text = sum.text
         if let index { replace(at: index, .text(text)) } else { add(key, .text(text)) }
-        record(.setString(stored(key), text))
+        record(.setString(mutationKey(key), text))
         notify(.string, "incrbyfloat", key)
         reply.bulk(text)
     }
@@ -222,8 +222,8 @@ extension HashTable.Entry where Value == Keyspace.Item {
     ) {
         let otherKind = value.value.kind == .string ? nil : value.value
         value.value = ReplicatedState.Value(string: bytes)
-        value.touched = now / 1000
-        let growth = value.measure(under: key, hasReplicas: hasReplicas)
+        value.lastAccessSecond = now / 1000
+        let growth = value.updateFootprint(under: key, hasReplicas: hasReplicas)
         return (key, otherKind, value.expiry, growth)
     }
 }
@@ -255,13 +255,13 @@ struct SetOptions {
     func expiry(at now: Int64, for command: String) throws(RedisError) -> Int64? {
         guard let amount else { return nil }
         guard var time = amount.integer else { throw .notInteger }
-        guard time > 0 else { throw .expireTime(command) }
+        guard time > 0 else { throw .invalidExpireTime(command) }
         if !isMilliseconds {
-            guard time <= Int64.max / 1000 else { throw .expireTime(command) }
+            guard time <= Int64.max / 1000 else { throw .invalidExpireTime(command) }
             time *= 1000
         }
         if !isAbsolute {
-            guard time <= Int64.max - now else { throw .expireTime(command) }
+            guard time <= Int64.max - now else { throw .invalidExpireTime(command) }
             time += now
         }
         return time
@@ -269,23 +269,23 @@ struct SetOptions {
 }
 
 extension Keyspace {
-    func setOptions(from start: Int, isGet: Bool) throws(RedisError) -> SetOptions {
+    func parseSetOptions(from start: Int, isGet: Bool) throws(RedisError) -> SetOptions {
         var options = SetOptions()
         var position = start
         while position < arguments.count {
             let word = arguments[position]
             let next = position + 1 < arguments.count ? arguments[position + 1] : nil
-            if !isGet, word.isWord("nx"), !options.onlyExisting {
+            if !isGet, word.equalsKeyword("nx"), !options.onlyExisting {
                 options.onlyNew = true
-            } else if !isGet, word.isWord("xx"), !options.onlyNew {
+            } else if !isGet, word.equalsKeyword("xx"), !options.onlyNew {
                 options.onlyExisting = true
-            } else if !isGet, word.isWord("get") {
+            } else if !isGet, word.equalsKeyword("get") {
                 options.returnsOld = true
-            } else if !isGet, word.isWord("keepttl"), options.amount == nil, !options.persists {
+            } else if !isGet, word.equalsKeyword("keepttl"), options.amount == nil, !options.persists {
                 options.keepsExpiry = true
-            } else if isGet, word.isWord("persist"), options.amount == nil, !options.keepsExpiry {
+            } else if isGet, word.equalsKeyword("persist"), options.amount == nil, !options.keepsExpiry {
                 options.persists = true
-            } else if let next, let unit = SetOptions.unit(word), options.takes(unit) {
+            } else if let next, let unit = SetOptions.expiryUnit(word), options.allowsExpiryUnit(unit) {
                 (options.isMilliseconds, options.isAbsolute) = unit
                 options.amount = next
                 position += 1
@@ -301,15 +301,15 @@ extension Keyspace {
 extension SetOptions {
     /// Returns whether an expiry option with this unit is allowed. It may be repeated only with the same unit, and excludes
     /// KEEPTTL and PERSIST.
-    func takes(_ unit: (isMilliseconds: Bool, isAbsolute: Bool)) -> Bool {
+    func allowsExpiryUnit(_ unit: (isMilliseconds: Bool, isAbsolute: Bool)) -> Bool {
         !keepsExpiry && !persists && (amount == nil || unit == (isMilliseconds, isAbsolute))
     }
 
-    static func unit(_ word: ByteString) -> (isMilliseconds: Bool, isAbsolute: Bool)? {
-        if word.isWord("ex") { return (false, false) }
-        if word.isWord("px") { return (true, false) }
-        if word.isWord("exat") { return (false, true) }
-        if word.isWord("pxat") { return (true, true) }
+    static func expiryUnit(_ word: ByteString) -> (isMilliseconds: Bool, isAbsolute: Bool)? {
+        if word.equalsKeyword("ex") { return (false, false) }
+        if word.equalsKeyword("px") { return (true, false) }
+        if word.equalsKeyword("exat") { return (false, true) }
+        if word.equalsKeyword("pxat") { return (true, true) }
         return nil
     }
 }

@@ -19,17 +19,17 @@ struct ScriptHeader {
             guard word.starts(with: Array("flags=".utf8)) else {
                 throw RedisError("Unknown lua shebang option: ", word)
             }
-            try take(flags: word.bytes.dropFirst(6))
+            try parse(flags: word.bytes.dropFirst(6))
         }
     }
 
     /// Creates the header of a function from its flags.
     init(flags: ArraySlice<UInt8>) throws(RedisError) {
         isAbsent = false
-        try take(flags: flags)
+        try parse(flags: flags)
     }
 
-    private mutating func take(flags: ArraySlice<UInt8>) throws(RedisError) {
+    private mutating func parse(flags: ArraySlice<UInt8>) throws(RedisError) {
         guard !flags.isEmpty else { return }
         for flag in flags.split(separator: UInt8(ascii: ","), omittingEmptySubsequences: false) {
             switch String(decoding: flag, as: UTF8.self) {
@@ -44,7 +44,7 @@ struct ScriptHeader {
 }
 
 /// The restrictions on a running script's commands.
-struct ScriptRun {
+struct ScriptRestrictions {
     var isReadOnly: Bool
     /// Whether memory was exhausted when the script began, and the script hasn't declared that it can run anyway.
     var isShortOfMemory: Bool

@@ -38,7 +38,7 @@ struct ScriptLibrary {
         let words = code.bytes[..<end].split { $0 == 32 || 9...13 ~= $0 }
         var name: [UInt8]?
         for word in words.dropFirst() {
-            guard ByteString(Array(word.prefix(5))).isWord("name=") else {
+            guard ByteString(Array(word.prefix(5))).equalsKeyword("name=") else {
                 throw RedisError("Invalid metadata value given: ", ByteString(Array(word)))
             }
             guard name == nil else {
@@ -56,7 +56,7 @@ struct ScriptLibrary {
                     + "character long")
         }
         let engine = ByteString(Array(words[0].dropFirst(2)))
-        guard engine.isWord("lua") else { throw RedisError("Engine '", engine, "' not found") }
+        guard engine.equalsKeyword("lua") else { throw RedisError("Engine '", engine, "' not found") }
         return ByteString(name)
     }
 }

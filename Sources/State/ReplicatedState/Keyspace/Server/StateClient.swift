@@ -39,7 +39,7 @@ final class StateClient {
     /// Whether the client has authenticated, rather than being the default user because that needs no password.
     var hasSignedIn = false
     var noEvict = false
-    var replies = Replies.all
+    var replies = ReplyMode.all
     /// The client's most recent command, or nil if it hasn't run any.
     var lastCommand: RedisCommand?
 
@@ -47,7 +47,7 @@ final class StateClient {
 
     /// The requests, in order, that must go through the Raft group before they are answered.
     var postponed: [PostponedCall] = []
-    var asking = Asking.nothing
+    var asking = PostponedCallsStatus.nothing
     /// Whether reading further requests is suspended until the outstanding ones are answered.
     var isStalled = false
     /// The deadline of a blocking command, across its retries.
@@ -76,9 +76,9 @@ final class StateClient {
     private(set) var isInTransaction = false
     private(set) var subscriptions = 0
 
-    var shardChannels: Int { channels.count { Shard.name(of: $0) != nil } }
+    var shardChannelCount: Int { channels.count { ShardChannel.name(of: $0) != nil } }
 
-    enum Replies {
+    enum ReplyMode {
         case all, none, allButNext, allButThis
     }
 
@@ -90,7 +90,7 @@ final class StateClient {
     }
 
     struct Blocked {
-        let wait: Wait
+        let wait: BlockingCondition
         let database: Int
         let since: MonotonicTime
     }
@@ -124,13 +124,13 @@ final class StateClient {
             ("name", name.text), ("age", String((now.monotonic - opened.monotonic).milliseconds / 1000)),
             ("idle", String((now.monotonic - lastUse.monotonic).milliseconds / 1000)),
             ("flags", flags.isEmpty ? "N" : flags), ("db", String(database)),
-            ("sub", String(channels.count - shardChannels)),
-            ("psub", String(patterns.count)), ("ssub", String(shardChannels)),
+            ("sub", String(channels.count - shardChannelCount)),
+            ("psub", String(patterns.count)), ("ssub", String(shardChannelCount)),
             ("multi", String(transaction?.calls.count ?? -1)), ("qbuf", String(unread)),
             ("qbuf-free", "0"), ("argv-mem", "0"), ("multi-mem", String(transaction?.bytes ?? 0)),
             ("rbs", "1024"), ("rbp", "0"), ("obl", String(output.count)), ("oll", "0"), ("omem", "0"),
             ("tot-mem", String(output.capacity + unread)), ("events", "r"),
-            ("cmd", lastCommand?.name ?? "NULL"), ("user", user.text), ("redir", String(redirectionNumber)),
+            ("cmd", lastCommand?.name ?? "NULL"), ("user", user.text), ("redir", String(redirectClientID)),
             ("resp", String(version)),
         ]
         return fields.map { "\($0)=\($1)" }.joined(separator: " ")

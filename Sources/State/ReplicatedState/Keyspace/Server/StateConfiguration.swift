@@ -5,7 +5,7 @@ package struct StateConfiguration: Sendable {
     package enum Consistency: String, Sendable {
         case none, eventual, strong
 
-        var mode: RedisCommand.Modes {
+        var mode: RedisCommand.ConsistencyModes {
             switch self {
             case .none: .none
             case .eventual: .eventual
@@ -15,12 +15,12 @@ package struct StateConfiguration: Sendable {
     }
 
     /// The policy for commands that are atomic only on the local replica, not across replicas.
-    package enum Conditional: String, Sendable {
+    package enum ConditionalWritePolicy: String, Sendable {
         case allow, warn, deny
     }
 
     package var consistency = Consistency.none
-    package var conditional = Conditional.allow
+    package var conditional = ConditionalWritePolicy.allow
     /// The password that AUTH requires, or nil if none is configured.
     package var password: ByteString?
     /// The memory limit in bytes, or 0 for no limit.
@@ -31,7 +31,7 @@ package struct StateConfiguration: Sendable {
     /// Whether commands with the `protected` flag may run. This is meant to enable DEBUG for tests.
     package var allowsDebug = false
     package var keyspace = KeyspaceSettings()
-    package var system = StateSystem()
+    package var system = StateSystemServices()
     /// The port that INFO reports.
     package var port: UInt16 = 6379
     /// Settings that are stored as text for CONFIG GET. Most have no effect.

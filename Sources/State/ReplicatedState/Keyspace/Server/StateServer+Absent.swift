@@ -3,15 +3,15 @@
 extension StateServer {
     // MARK: Clusters (cluster.c)
 
-    mutating func refuseCluster() throws(RedisError) {
+    mutating func rejectClusterCommand() throws(RedisError) {
         throw RedisError("This instance has cluster support disabled")
     }
 
     // MARK: Replication from a master, and allocator statistics
 
     /// Rejects REPLICAOF, except for REPLICAOF NO ONE, which succeeds because it changes nothing.
-    mutating func replicate() throws(RedisError) {
-        guard keyspace.arguments[1].isWord("no"), keyspace.arguments[2].isWord("one") else {
+    mutating func handleReplicaOf() throws(RedisError) {
+        guard keyspace.arguments[1].equalsKeyword("no"), keyspace.arguments[2].equalsKeyword("one") else {
             throw RedisError(
                 "this server cannot replicate from a master: its replicas are the workload's instances")
         }
@@ -24,7 +24,7 @@ extension StateServer {
 
     // MARK: Configuration file and modules
 
-    mutating func rewriteSettings() throws(RedisError) {
+    mutating func rejectConfigRewrite() throws(RedisError) {
         throw RedisError("The server is running without a config file")
     }
 

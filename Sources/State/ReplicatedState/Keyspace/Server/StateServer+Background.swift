@@ -2,7 +2,7 @@
 import Primitives
 
 /// The server's bookkeeping for background jobs.
-struct ServerBackground {
+struct ServerJobState {
     var command: CommandJob?
     /// Parsed requests that are waiting for a lock, in arrival order. Their connections are stalled.
     var lockedOut: [(client: ClientID, words: ContiguousArray<ByteString>)] = []
@@ -38,8 +38,8 @@ extension StateServer {
     // MARK: Locks
 
     /// Returns whether the client's current request must wait for a background job's lock.
-    mutating func isLockedOut(_ client: StateClient) -> Bool {
-        guard let command = try? commandOfCall() else { return false }
+    mutating func mustWaitForLock(_ client: StateClient) -> Bool {
+        guard let command = try? lookUpCurrentCommand() else { return false }
         guard let transaction = client.transaction else { return isLocked(command, keyspace.arguments) }
         return command.name == "exec" && transaction.calls.contains { isLocked($0.command, $0.arguments) }
     }
@@ -57,12 +57,14 @@ extension StateServer {
         if writes, keyspace.large.holdsWriters { return true }
         guard keyspace.large.locksKeys else { return false }
         let keys = mayTouchAny ? [] : command.allKeys(in: arguments)
-        if keys.isEmpty { return keyspace.large.holds(nil, writes: writes) }
-        return keys.contains { keyspace.large.holds($0, writes: writes) || writes && isMovedFrom($0) }
+        if keys.isEmpty { return keyspace.large.blocksAccess(nil, writes: writes) }
+        return keys.contains {
+            keyspace.large.blocksAccess($0, writes: writes) || writes && isSourceOfBlockedMove($0)
+        }
     }
 
     /// Returns whether a client is blocked in BLMOVE on `key`, in which case a push to it also writes to another key.
-    private func isMovedFrom(_ key: ByteString) -> Bool {
+    private func isSourceOfBlockedMove(_ key: ByteString) -> Bool {
         keyspace.databases.contains { database in
             (database.waiting[key] ?? []).contains {
                 if case .move? = clients[$0]?.blocked?.wait.purpose { true } else { false }
@@ -70,25 +72,25 @@ extension StateServer {
         }
     }
 
-    mutating func lockOut(_ client: StateClient) {
+    mutating func stallUntilUnlocked(_ client: StateClient) {
         client.isStalled = true
         background.lockedOut.append((client.id, keyspace.arguments))
     }
 
     /// Retries the requests that were waiting, after a lock was released.
-    mutating func admitLockedOut() {
+    mutating func retryLockedRequests() {
         guard !background.lockedOut.isEmpty else { return }
         let requests = background.lockedOut
         background.lockedOut = []
         for (id, words) in requests {
             guard let client = clients[id], !client.isClosing else { continue }
-            enter(client)
+            setCurrentClient(client)
             keyspace.arguments = words
             client.isStalled = false
-            if isLockedOut(client) { lockOut(client) } else { run(client) }
+            if mustWaitForLock(client) { stallUntilUnlocked(client) } else { runCurrentRequest(client) }
             woken.append(id)
         }
-        finish()
+        processWokenClients()
     }
 
     // MARK: Commands
@@ -104,7 +106,7 @@ extension StateServer {
             keyspace.mayWait = true
             return
         }
-        guard !keyspace.large.locksKeys else { return lockOut(client) }
+        guard !keyspace.large.locksKeys else { return stallUntilUnlocked(client) }
         let keys = command.allKeys(in: keyspace.arguments)
         var scratch = Keyspace(seed: keyspace.dice.next())
         scratch.settings = keyspace.settings
@@ -118,7 +120,8 @@ extension StateServer {
         for key in keys {
             guard let index = keyspace.find(key), scratch.find(key) == nil else { continue }
             let item = keyspace.item(at: index)
-            scratch.placeExpiry(key, at: scratch.add(key, item.value.copied(), isNew: false), item.expiry)
+            scratch.setExpiryWithoutRecording(
+                key, at: scratch.add(key, item.value.copied(), isNew: false), item.expiry)
         }
         let job = CommandJob(client.id, scratch)
         background.command = job
@@ -133,11 +136,11 @@ extension StateServer {
         setTime(now)
         background.command = nil
         keyspace.large.commandLock = nil
-        keyspace.large.free(job)
+        keyspace.large.freeInBackground(job)
         let client = clients[job.client] ?? nobody
-        enter(client)
+        setCurrentClient(client)
         keyspace.selected = job.scratch.selected
-        for (_, key) in job.changed.compactMap(Keyspace.resolve) {
+        for (_, key) in job.changed.compactMap(Keyspace.decodeMutationKey) {
             keyspace.install(job.scratch.databases[keyspace.selected].items[key], under: key)
         }
         let mutations = job.scratch.mutations
@@ -150,16 +153,16 @@ extension StateServer {
         } else {
             keyspace.reply.bytes += job.scratch.reply.bytes
         }
-        if job.scratch.reply.isTooLong { refuseReply(from: start) }
+        if job.scratch.reply.isTooLong { replaceOversizedReply(from: start) }
         client.isStalled = false
         client.seen = keyspace.large.batch
-        if keyspace.isTracked, let command = job.scratch.command { track(command) }
-        disturb()
-        serveReady()
+        if keyspace.isTracked, let command = job.scratch.command { updateTracking(command) }
+        markWatchersDirty()
+        serveBlockedClients()
         publishEvents()
         woken.append(job.client)
-        admitLockedOut()
-        finish()
+        retryLockedRequests()
+        processWokenClients()
     }
 
     /// Applies one part of another replica's change, whose keys are locked. Clients blocked on them are served after the last part.
@@ -168,7 +171,7 @@ extension StateServer {
         keyspace.apply(mutations)
         for (database, key) in background.ready {
             keyspace.selected = database
-            keyspace.noteReady(key)
+            keyspace.markKeyReady(key)
         }
         background.ready = isLast ? [] : keyspace.ready
         if !isLast { keyspace.ready = [] }
@@ -178,7 +181,7 @@ extension StateServer {
     // MARK: Long replies
 
     /// Returns the next piece of a long output, or nil if the connection has none.
-    mutating func nextPiece(for client: StateClient) -> ArraySlice<UInt8>? {
+    mutating func nextOutputPiece(for client: StateClient) -> ArraySlice<UInt8>? {
         let size = Limits.stateUnreadReplyBytesMaximum
         if client.output.count > 2 * size, keyspace.large.isEnabled, background.replies[client.id] == nil {
             background.replies[client.id] = client.output[...]
@@ -186,7 +189,7 @@ extension StateServer {
         }
         guard !background.replies.isEmpty, let rest = background.replies[client.id] else { return nil }
         background.replies[client.id] = rest.count > size ? rest.dropFirst(size) : nil
-        if rest.count <= size { keyspace.large.free(rest) }
+        if rest.count <= size { keyspace.large.freeInBackground(rest) }
         woken.append(client.id)
         return rest.prefix(size)
     }
@@ -197,8 +200,8 @@ extension Keyspace {
     fileprivate mutating func install(_ item: Item?, under key: ByteString) {
         if let index = databases[selected].items.index(of: key) { remove(key, at: index, as: nil) }
         guard let item else { return }
-        placeExpiry(key, at: add(key, item.value, isNew: false), item.expiry)
-        if item.value.elements > 0 { noteReady(key) }
+        setExpiryWithoutRecording(key, at: add(key, item.value, isNew: false), item.expiry)
+        if item.value.servableElementCount > 0 { markKeyReady(key) }
     }
 }
 
@@ -207,7 +210,7 @@ extension RedisCommand {
     fileprivate func allKeys(in arguments: ContiguousArray<ByteString>) -> [ByteString] {
         if flags.contains(.movableKeys) || keys.first == 0 {
             guard !specs.contains("?") else { return [] }
-            return KeySpec.all(specs).flatMap { $0.positions(in: arguments) ?? [] }.map { arguments[$0] }
+            return KeySpec.parseAll(specs).flatMap { $0.positions(in: arguments) ?? [] }.map { arguments[$0] }
         }
         let last = keys.last < 0 ? arguments.count + keys.last : min(keys.last, arguments.count - 1)
         return stride(from: keys.first, through: last, by: max(keys.step, 1)).map { arguments[$0] }

@@ -16,13 +16,13 @@ extension StateServer {
     mutating func setClientInfo() throws(RedisError) {
         let option = keyspace.arguments[2]
         let value = keyspace.arguments[3]
-        guard StateServer.isPlain(value) else {
+        guard StateServer.isPrintableWithoutSpaces(value) else {
             throw RedisError(
                 "", option.lowercased, " cannot contain spaces, newlines or special characters.")
         }
-        if option.isWord("lib-name") {
+        if option.equalsKeyword("lib-name") {
             current.libraryName = value
-        } else if option.isWord("lib-ver") {
+        } else if option.equalsKeyword("lib-ver") {
             current.libraryVersion = value
         } else {
             throw RedisError("Unrecognized option '", option, "'")
@@ -37,10 +37,10 @@ extension StateServer {
     mutating func listClients() throws(RedisError) {
         let arguments = keyspace.arguments
         var chosen = clients.keys.sorted()
-        if arguments.count == 4, arguments[2].isWord("type") {
-            let kind = try clientKind(arguments[3])
+        if arguments.count == 4, arguments[2].equalsKeyword("type") {
+            let kind = try clientTypePredicate(arguments[3])
             chosen = chosen.filter { clients[$0].map(kind) ?? false }
-        } else if arguments.count > 3, arguments[2].isWord("id") {
+        } else if arguments.count > 3, arguments[2].equalsKeyword("id") {
             chosen = []
             for index in 3..<arguments.count {
                 guard let number = arguments[index].integer else { throw RedisError("Invalid client ID") }
@@ -64,21 +64,23 @@ extension StateServer {
         return client.description(now: now, unread: parser.pendingBytes + request.bytes.count)
     }
 
-    private func clientKind(_ word: ByteString) throws(RedisError) -> (StateClient) -> Bool {
-        if word.isWord("normal") { return { $0.subscriptions == 0 } }
-        if word.isWord("pubsub") { return { $0.subscriptions > 0 } }
-        if word.isWord("master") || word.isWord("replica") || word.isWord("slave") { return { _ in false } }
+    private func clientTypePredicate(_ word: ByteString) throws(RedisError) -> (StateClient) -> Bool {
+        if word.equalsKeyword("normal") { return { $0.subscriptions == 0 } }
+        if word.equalsKeyword("pubsub") { return { $0.subscriptions > 0 } }
+        if word.equalsKeyword("master") || word.equalsKeyword("replica") || word.equalsKeyword("slave") {
+            return { _ in false }
+        }
         throw RedisError("Unknown client type '", word, "'")
     }
 
-    mutating func setClientReplies() throws(RedisError) {
+    mutating func setClientReplyMode() throws(RedisError) {
         let word = keyspace.arguments[2]
-        if word.isWord("on") {
+        if word.equalsKeyword("on") {
             current.replies = .all
             keyspace.reply.ok()
-        } else if word.isWord("off") {
+        } else if word.equalsKeyword("off") {
             current.replies = .none
-        } else if word.isWord("skip") {
+        } else if word.equalsKeyword("skip") {
             if current.replies != .none { current.replies = .allButNext }
         } else {
             throw .syntax
@@ -86,13 +88,13 @@ extension StateServer {
     }
 
     mutating func setClientEviction() throws(RedisError) {
-        current.noEvict = try isOn(keyspace.arguments[2])
+        current.noEvict = try parseOnOrOff(keyspace.arguments[2])
         keyspace.reply.ok()
     }
 
-    private func isOn(_ word: ByteString) throws(RedisError) -> Bool {
-        if word.isWord("on") { return true }
-        if word.isWord("off") { return false }
+    private func parseOnOrOff(_ word: ByteString) throws(RedisError) -> Bool {
+        if word.equalsKeyword("on") { return true }
+        if word.equalsKeyword("off") { return false }
         throw .syntax
     }
 
@@ -100,19 +102,19 @@ extension StateServer {
         let arguments = keyspace.arguments
         var isError = false
         if arguments.count == 4 {
-            isError = arguments[3].isWord("error")
-            guard isError || arguments[3].isWord("timeout") else {
+            isError = arguments[3].equalsKeyword("error")
+            guard isError || arguments[3].equalsKeyword("timeout") else {
                 throw RedisError("CLIENT UNBLOCK reason should be TIMEOUT or ERROR")
             }
         } else if arguments.count > 4 {
             throw .syntax
         }
-        let number = try keyspace.integer(2)
+        let number = try keyspace.integerArgument(2)
         guard number > 0, let client = clients[ClientID(UInt64(number))], client.blocked != nil else {
             return keyspace.reply.integer(0)
         }
         let origin = current
-        enter(client)
+        setCurrentClient(client)
         if isError {
             let text: ByteString = "UNBLOCKED client unblocked via CLIENT UNBLOCK"
             noteError(text)
@@ -122,7 +124,7 @@ extension StateServer {
             keyspace.reply.nullArray()
         }
         unblock(client)
-        enter(origin)
+        setCurrentClient(origin)
         keyspace.reply.integer(1)
     }
 
@@ -159,7 +161,7 @@ extension StateServer {
             guard let client = clients[id], filter.matches(client) else { continue }
             if client === current, filter.skipsOwn { continue }
             count += 1
-            if client === current { current.isClosing = true } else { closeSoon(client) }
+            if client === current { current.isClosing = true } else { closeAfterOutput(client) }
         }
         guard isOld else { return keyspace.reply.integer(count) }
         if count == 0 { throw RedisError("No such client") }
@@ -175,23 +177,23 @@ extension StateServer {
             guard position + 1 < arguments.count else { throw .syntax }
             let word = arguments[position]
             let value = arguments[position + 1]
-            if word.isWord("id") {
+            if word.equalsKeyword("id") {
                 guard let number = value.integer, number >= 1 else {
                     throw RedisError("client-id should be greater than 0")
                 }
                 filter.id = UInt64(number)
-            } else if word.isWord("type") {
-                filter.kind = try clientKind(value)
-            } else if word.isWord("addr") {
+            } else if word.equalsKeyword("type") {
+                filter.kind = try clientTypePredicate(value)
+            } else if word.equalsKeyword("addr") {
                 filter.address = value
-            } else if word.isWord("laddr") {
+            } else if word.equalsKeyword("laddr") {
                 filter.localAddress = value
-            } else if word.isWord("user") {
+            } else if word.equalsKeyword("user") {
                 guard user(value) != nil else { throw RedisError("No such user '", value, "'") }
                 filter.user = value
-            } else if word.isWord("skipme") {
-                guard value.isWord("yes") || value.isWord("no") else { throw .syntax }
-                filter.skipsOwn = value.isWord("yes")
+            } else if word.equalsKeyword("skipme") {
+                guard value.equalsKeyword("yes") || value.equalsKeyword("no") else { throw .syntax }
+                filter.skipsOwn = value.equalsKeyword("yes")
             } else {
                 throw .syntax
             }

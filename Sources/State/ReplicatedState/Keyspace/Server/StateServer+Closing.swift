@@ -2,14 +2,14 @@
 
 extension StateServer {
     /// Handles a closed connection: discards its pending output and removes all of its state.
-    mutating func forget(_ client: StateClient) {
+    mutating func handleDisconnect(_ client: StateClient) {
         client.isClosing = true
         client.output = []
-        remove(client)
+        removeClient(client)
     }
 
     /// Removes every reference to the client: its blocked command, watches, tracking, monitor and subscriptions.
-    mutating func remove(_ client: StateClient) {
+    mutating func removeClient(_ client: StateClient) {
         unblock(client)
         unwatch(client)
         stopTracking(client)
@@ -29,9 +29,9 @@ extension StateServer {
     }
 
     /// Closes a connection from the server's side once its pending output has been sent.
-    mutating func closeSoon(_ client: StateClient) {
+    mutating func closeAfterOutput(_ client: StateClient) {
         client.isClosing = true
         unblock(client)
-        if client !== current { noteOutput(client) }
+        if client !== current { markHasOutput(client) }
     }
 }

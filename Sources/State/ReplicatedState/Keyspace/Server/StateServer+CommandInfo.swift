@@ -30,7 +30,7 @@ extension StateServer {
         keyspace.reply.integer(command.keys.step)
         writeSet(command.categories.split(separator: " ").map { "@" + $0 }, simple: true)
         writeArray(command.tips.split(separator: " ").map(String.init))
-        let specs = KeySpec.all(command.specs)
+        let specs = KeySpec.parseAll(command.specs)
         keyspace.reply.set(specs.count)
         for spec in specs { describe(spec) }
         keyspace.reply.array(command.subcommands.count)
@@ -87,10 +87,10 @@ extension StateServer {
         let names = keyspace.arguments.dropFirst(2)
         let chosen = names.isEmpty ? table.commands : names.compactMap { table.named($0) }
         keyspace.reply.map(chosen.count)
-        for command in chosen { document(command) }
+        for command in chosen { writeDocumentation(command) }
     }
 
-    private mutating func document(_ command: RedisCommand) {
+    private mutating func writeDocumentation(_ command: RedisCommand) {
         keyspace.reply.bulk(command.name)
         keyspace.reply.map(command.subcommands.isEmpty ? 3 : 4)
         let fields = [
@@ -103,18 +103,18 @@ extension StateServer {
         guard !command.subcommands.isEmpty else { return }
         keyspace.reply.bulk("subcommands")
         keyspace.reply.map(command.subcommands.count)
-        for subcommand in command.subcommands { document(subcommand) }
+        for subcommand in command.subcommands { writeDocumentation(subcommand) }
     }
 
-    mutating func keysOfCommand(withFlags: Bool = false) throws(RedisError) {
+    mutating func replyWithCommandKeys(withFlags: Bool = false) throws(RedisError) {
         let arguments = ContiguousArray(keyspace.arguments[2...])
         guard let command = table.command(arguments[0]) else {
             throw RedisError("Invalid command specified")
         }
         let called = arguments.count > 1 ? command.subcommand(arguments[1]) ?? command : command
-        let specs = KeySpec.all(called.specs)
+        let specs = KeySpec.parseAll(called.specs)
         guard !specs.isEmpty else { throw RedisError("The command has no key arguments") }
-        guard called.allowsCount(arguments.count) else {
+        guard called.acceptsArgumentCount(arguments.count) else {
             throw RedisError("Invalid number of arguments specified for command")
         }
         var positions: [(position: Int, flags: [Substring])] = []
@@ -122,7 +122,7 @@ extension StateServer {
             guard let found = spec.positions(in: arguments) else {
                 throw RedisError("Invalid arguments specified for command")
             }
-            let flags = spec.flags.contains("variable_flags") ? called.flags(of: arguments) : spec.flags
+            let flags = spec.flags.contains("variable_flags") ? called.keyFlags(of: arguments) : spec.flags
             positions += found.map { ($0, flags) }
         }
         keyspace.reply.array(positions.count)
@@ -139,18 +139,18 @@ extension StateServer {
         let arguments = keyspace.arguments
         var names = table.numbered.map(\.name)
         if arguments.count > 2 {
-            guard arguments.count == 5, arguments[2].isWord("filterby") else { throw .syntax }
+            guard arguments.count == 5, arguments[2].equalsKeyword("filterby") else { throw .syntax }
             let value = arguments[4]
-            if arguments[3].isWord("pattern") {
+            if arguments[3].equalsKeyword("pattern") {
                 let pattern = GlobPattern(value)
                 names = names.filter { pattern.matches(Array($0.utf8), ignoringCase: true) }
-            } else if arguments[3].isWord("aclcat") {
+            } else if arguments[3].equalsKeyword("aclcat") {
                 names = names.filter { name in
                     table.named(ByteString(name))?.categories.split(separator: " ").contains {
                         ByteString($0) == value.lowercased
                     } ?? false
                 }
-            } else if arguments[3].isWord("module") {
+            } else if arguments[3].equalsKeyword("module") {
                 names = []
             } else {
                 throw .syntax
@@ -174,10 +174,10 @@ extension StateServer {
 
 extension RedisCommand {
     /// The key flags of this call of SET or BITFIELD, which depend on its arguments.
-    func flags(of arguments: ContiguousArray<ByteString>) -> [Substring] {
+    func keyFlags(of arguments: ContiguousArray<ByteString>) -> [Substring] {
         let words = arguments.dropFirst(name == "set" ? 3 : 2)
-        let writes = name == "set" || words.contains { $0.isWord("set") || $0.isWord("incrby") }
-        let reads = name != "set" || words.contains { $0.isWord("get") }
+        let writes = name == "set" || words.contains { $0.equalsKeyword("set") || $0.equalsKeyword("incrby") }
+        let reads = name != "set" || words.contains { $0.equalsKeyword("get") }
         return !writes ? ["RO", "access"] : reads ? ["RW", "access", "update"] : ["OW", "update"]
     }
 }

@@ -37,7 +37,7 @@ extension StateConfiguration {
         "tracking-table-max-keys": 0...Int.max,
     ]
 
-    mutating func remember(_ name: String, _ value: ByteString) {
+    mutating func storeSetting(_ name: String, _ value: ByteString) {
         guard let index = remembered.firstIndex(where: { $0.name == name }) else { return }
         remembered[index].value = value
     }
@@ -95,7 +95,7 @@ extension StateServer {
             for index in stride(from: 2, to: arguments.count, by: 2) {
                 let name = arguments[index].lowercased
                 for earlier in stride(from: 2, to: index, by: 2) where arguments[earlier].lowercased == name {
-                    throw refusal(name, " - duplicate parameter")
+                    throw configSetError(name, " - duplicate parameter")
                 }
                 guard settings.contains(where: { ByteString($0.name) == name }) else {
                     throw RedisError(
@@ -107,12 +107,12 @@ extension StateServer {
             (configuration, keyspace.settings) = before
             throw error
         }
-        settleGuards()
-        trimTracking()
+        updateCommandGuards()
+        evictExcessTrackedKeys()
         keyspace.reply.ok()
     }
 
-    private func refusal(_ name: ByteString, _ reason: String = "") -> RedisError {
+    private func configSetError(_ name: ByteString, _ reason: String = "") -> RedisError {
         RedisError("CONFIG SET failed (possibly related to argument '", name, "')" + reason)
     }
 
@@ -120,68 +120,69 @@ extension StateServer {
         let label = ByteString(name)
         if let setting = Self.numbers.first(where: { $0.name == name }) {
             let isLength = name.hasPrefix("proto")
-            keyspace.settings[keyPath: setting.path] = try number(
+            keyspace.settings[keyPath: setting.path] = try parseIntegerSetting(
                 value, label, least: name.hasPrefix("list") ? -5 : isLength ? 1 << 20 : 0,
                 most: isLength ? configuration.keyspace.stringBytesMaximum : Int.max)
             return
         }
         if let range = StateConfiguration.effective[name] {
-            let number = try number(value, label, least: range.lowerBound, most: range.upperBound)
-            return configuration.remember(name, ByteString(String(number)))
+            let number = try parseIntegerSetting(
+                value, label, least: range.lowerBound, most: range.upperBound)
+            return configuration.storeSetting(name, ByteString(String(number)))
         }
         if StateConfiguration.immutable.contains(name) {
             if settings.contains(where: { $0.name == name && $0.value == value }) { return }
-            throw refusal(label, " - can't set immutable config")
+            throw configSetError(label, " - can't set immutable config")
         }
         switch name {
         case "maxmemory":
             // A value of 0 restores the limit from the workload's config.
-            let asked = try memory(value, label)
+            let asked = try parseMemorySetting(value, label)
             let bytes = asked == 0 ? memoryGranted : asked
             guard memoryGranted == 0 || 1...memoryGranted ~= bytes else {
-                throw refusal(
+                throw configSetError(
                     label, " - the workload's config allows at most \(memoryGranted) bytes (`memory`)")
             }
             configuration.memoryMaximum = bytes
         case "notify-keyspace-events":
             guard let events = KeyEventClasses(value) else {
-                throw refusal(label, " - Invalid event class character. Use 'Ag$lshzxeKEtmdn'.")
+                throw configSetError(label, " - Invalid event class character. Use 'Ag$lshzxeKEtmdn'.")
             }
             keyspace.settings.events = events
-        case "maxclients": configuration.clientsMaximum = try number(value, label, least: 1)
+        case "maxclients": configuration.clientsMaximum = try parseIntegerSetting(value, label, least: 1)
         case "requirepass": configuration.password = value.count == 0 ? nil : value
         default:
             guard let index = configuration.remembered.firstIndex(where: { $0.name == name }) else { return }
             let isSame = configuration.remembered[index].value.lowercased == value.lowercased
             if StateConfiguration.fixed.contains(name), !isSame {
-                throw refusal(
+                throw configSetError(
                     label, " - this server supports only '\(configuration.remembered[index].value.text)'")
             }
             configuration.remembered[index].value = value
         }
     }
 
-    private func number(
+    private func parseIntegerSetting(
         _ value: ByteString, _ name: ByteString, least: Int, most: Int = Int.max
     ) throws(RedisError) -> Int {
-        guard let number = memoryValue(value) else {
-            throw refusal(name, " - argument couldn't be parsed into an integer")
+        guard let number = parseByteCount(value) else {
+            throw configSetError(name, " - argument couldn't be parsed into an integer")
         }
         guard number >= least, number <= most else {
-            throw refusal(name, " - argument must be between \(least) and \(most) inclusive")
+            throw configSetError(name, " - argument must be between \(least) and \(most) inclusive")
         }
         return number
     }
 
-    private func memory(_ value: ByteString, _ name: ByteString) throws(RedisError) -> Int {
-        guard let bytes = memoryValue(value), bytes >= 0 else {
-            throw refusal(name, " - argument must be a memory value")
+    private func parseMemorySetting(_ value: ByteString, _ name: ByteString) throws(RedisError) -> Int {
+        guard let bytes = parseByteCount(value), bytes >= 0 else {
+            throw configSetError(name, " - argument must be a memory value")
         }
         return bytes
     }
 
     /// Parses a byte count in Redis's notation, such as `100mb` or `1g`.
-    private func memoryValue(_ value: ByteString) -> Int? {
+    private func parseByteCount(_ value: ByteString) -> Int? {
         let text = value.lowercased.text
         let digits = text.prefix { $0.isNumber || $0 == "-" }
         let units: [(String, Int)] = [

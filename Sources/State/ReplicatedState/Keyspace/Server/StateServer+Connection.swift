@@ -20,10 +20,10 @@ extension StateServer {
         var position = 2
         while position < arguments.count {
             let left = arguments.count - 1 - position
-            if arguments[position].isWord("auth"), left >= 2 {
+            if arguments[position].equalsKeyword("auth"), left >= 2 {
                 try authenticate(arguments[position + 1], arguments[position + 2])
                 position += 3
-            } else if arguments[position].isWord("setname"), left >= 1 {
+            } else if arguments[position].equalsKeyword("setname"), left >= 1 {
                 try setName(arguments[position + 1])
                 position += 2
             } else {
@@ -65,7 +65,7 @@ extension StateServer {
     // MARK: PING, ECHO, SELECT and other simple commands
 
     mutating func ping() throws(RedisError) {
-        guard keyspace.arguments.count <= 2 else { throw .arity("ping") }
+        guard keyspace.arguments.count <= 2 else { throw .wrongArgumentCount("ping") }
         let message = keyspace.arguments.count == 2 ? keyspace.arguments[1] : nil
         if current.subscriptions > 0, current.version == 2 {
             keyspace.reply.array(2)
@@ -83,14 +83,14 @@ extension StateServer {
     }
 
     mutating func select() throws(RedisError) {
-        let database = try keyspace.database(1)
+        let database = try keyspace.databaseArgument(1)
         current.database = database
         keyspace.selected = database
         keyspace.reply.ok()
     }
 
     /// Implements RESET, which returns the connection to its initial state.
-    mutating func reset() {
+    mutating func resetConnection() {
         let client = current
         endTransaction(client)
         stopTracking(client)
@@ -104,13 +104,15 @@ extension StateServer {
         client.name = .empty
         client.replies = .all
         client.noEvict = false
-        (client.user, client.hasSignedIn, client.isAuthenticated) = (AccessUser.defaultName, false, isOpen)
+        (client.user, client.hasSignedIn, client.isAuthenticated) = (
+            AccessUser.defaultName, false, allowsUnauthenticatedAccess
+        )
         keyspace.reply.version = 2
         keyspace.selected = 0
         keyspace.reply.simple("RESET")
     }
 
-    mutating func tellTime() {
+    mutating func replyWithTime() {
         keyspace.reply.array(2)
         keyspace.reply.bulk(String(now.wall.milliseconds / 1000))
         keyspace.reply.bulk(String(now.wall.milliseconds % 1000 * 1000))
@@ -118,7 +120,7 @@ extension StateServer {
 
     /// Implements WAIT: replies with the number of replicas that have acknowledged all writes, without waiting for more.
     mutating func waitForReplicas() throws(RedisError) {
-        _ = try keyspace.integer(1)
+        _ = try keyspace.integerArgument(1)
         guard let timeout = keyspace.arguments[2].integer else {
             throw RedisError("timeout is not an integer or out of range")
         }
@@ -134,11 +136,13 @@ extension StateServer {
     }
 
     func setName(_ name: ByteString) throws(RedisError) {
-        guard StateServer.isPlain(name) else {
+        guard StateServer.isPrintableWithoutSpaces(name) else {
             throw RedisError("Client names cannot contain spaces, newlines or special characters.")
         }
         current.name = name
     }
 
-    static func isPlain(_ text: ByteString) -> Bool { text.bytes.allSatisfy { $0 >= 33 && $0 <= 126 } }
+    static func isPrintableWithoutSpaces(_ text: ByteString) -> Bool {
+        text.bytes.allSatisfy { $0 >= 33 && $0 <= 126 }
+    }
 }

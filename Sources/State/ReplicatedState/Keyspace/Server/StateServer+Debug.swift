@@ -6,24 +6,24 @@ extension StateServer {
     mutating func debug() throws(RedisError) {
         let arguments = keyspace.arguments
         let word = arguments[1]
-        if word.isWord("set-active-expire"), arguments.count == 3 {
+        if word.equalsKeyword("set-active-expire"), arguments.count == 3 {
             expiresActively = arguments[2] != "0"
             keyspace.reply.ok()
-        } else if word.isWord("object"), arguments.count >= 3 {
+        } else if word.equalsKeyword("object"), arguments.count >= 3 {
             try describeObject(arguments[2])
-        } else if word.isWord("sleep"), arguments.count == 3 {
+        } else if word.equalsKeyword("sleep"), arguments.count == 3 {
             // The event loop doesn't really sleep. A test only needs a period in which no command runs.
             try sleep(arguments[2])
-        } else if word.isWord("protocol"), arguments.count == 3 {
+        } else if word.equalsKeyword("protocol"), arguments.count == 3 {
             try debugProtocol(arguments[2])
-        } else if word.isWord("digest") {
+        } else if word.equalsKeyword("digest") {
             keyspace.reply.simple(ByteString(keyspace.digest()).text)
-        } else if word.isWord("digest-value") {
+        } else if word.equalsKeyword("digest-value") {
             keyspace.reply.array(arguments.count - 2)
             for index in 2..<arguments.count {
                 keyspace.reply.simple(ByteString(keyspace.digest(of: arguments[index])).text)
             }
-        } else if word.isWord("htstats-key"), arguments.count >= 3 {
+        } else if word.equalsKeyword("htstats-key"), arguments.count >= 3 {
             keyspace.reply.verbatim(Array("no statistics of hash tables here\n".utf8))
         } else {
             throw RedisError(

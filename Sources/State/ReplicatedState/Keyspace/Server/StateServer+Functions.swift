@@ -19,7 +19,7 @@ extension StateServer {
     }
 
     mutating func callFunction(isReadOnly: Bool) throws(RedisError) {
-        let engine = try engine()
+        let engine = try requireScriptEngine()
         guard let (library, function) = administration.functions[keyspace.arguments[1].lowercased] else {
             throw RedisError("Function not found")
         }
@@ -33,7 +33,7 @@ extension StateServer {
 
     mutating func loadLibrary() throws(RedisError) {
         let options = keyspace.arguments.dropFirst(2).dropLast()
-        if let other = options.first(where: { !$0.isWord("replace") }) {
+        if let other = options.first(where: { !$0.equalsKeyword("replace") }) {
             throw RedisError("Unknown option given: ", other)
         }
         let code = keyspace.arguments[keyspace.arguments.count - 1]
@@ -41,12 +41,12 @@ extension StateServer {
         guard !options.isEmpty || administration.libraries[name] == nil else {
             throw RedisError("Library '", name, "' already exists")
         }
-        try store([try library(name, code)], beside: administration.libraries)
+        try replaceLibraries([try compileLibrary(name, code)], beside: administration.libraries)
         keyspace.reply.bulk(name)
     }
 
-    private func library(_ name: ByteString, _ code: ByteString) throws(RedisError) -> ScriptLibrary {
-        switch try engine().load(name, code: code) {
+    private func compileLibrary(_ name: ByteString, _ code: ByteString) throws(RedisError) -> ScriptLibrary {
+        switch try requireScriptEngine().load(name, code: code) {
         case .refused(let problem): throw RedisError(problem)
         case .registered(let words):
             guard !words.isEmpty, let library = ScriptLibrary(name, stored: [code] + words) else {
@@ -57,7 +57,7 @@ extension StateServer {
     }
 
     /// Replaces all libraries with `added` and `kept`. Changes nothing if it throws.
-    private mutating func store(
+    private mutating func replaceLibraries(
         _ added: [ScriptLibrary], beside kept: [ByteString: ScriptLibrary]
     ) throws(RedisError) {
         var all = kept
@@ -74,10 +74,10 @@ extension StateServer {
                 "too many libraries (limit \(Limits.stateLibrariesMaximum)): use FUNCTION DELETE")
         }
         for library in sortedLibraries where all[library.name] == nil {
-            keyspace.setCatalog(.library, library.name, nil)
+            keyspace.setCatalogEntry(.library, library.name, nil)
         }
-        for library in added { keyspace.setCatalog(.library, library.name, library.words) }
-        readCatalog()
+        for library in added { keyspace.setCatalogEntry(.library, library.name, library.words) }
+        reloadChangedCatalog()
     }
 
     mutating func deleteLibrary() throws(RedisError) {
@@ -85,16 +85,20 @@ extension StateServer {
         guard kept.removeValue(forKey: keyspace.arguments[2]) != nil else {
             throw RedisError("Library not found")
         }
-        try store([], beside: kept)
+        try replaceLibraries([], beside: kept)
         keyspace.reply.ok()
     }
 
     mutating func flushFunctions() throws(RedisError) {
-        try allowWords(atMost: 3)
-        guard keyspace.arguments.dropFirst(2).allSatisfy({ $0.isWord("sync") || $0.isWord("async") }) else {
+        try checkArgumentCount(atMost: 3)
+        guard
+            keyspace.arguments.dropFirst(2).allSatisfy({
+                $0.equalsKeyword("sync") || $0.equalsKeyword("async")
+            })
+        else {
             throw RedisError("FUNCTION FLUSH only supports SYNC|ASYNC option")
         }
-        try store([], beside: [:])
+        try replaceLibraries([], beside: [:])
         keyspace.reply.ok()
     }
 
@@ -103,16 +107,16 @@ extension StateServer {
     }
 
     mutating func restoreFunctions() throws(RedisError) {
-        try allowWords(atMost: 4)
+        try checkArgumentCount(atMost: 4)
         let policy = keyspace.arguments.count == 4 ? keyspace.arguments[3].lowercased.text : "append"
         guard ["append", "replace", "flush"].contains(policy) else {
             throw RedisError("Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.")
         }
         let payload = keyspace.arguments[2]
-        guard DumpPayload.isIntact(payload) else {
+        guard DumpPayload.hasValidFooter(payload) else {
             throw RedisError("DUMP payload version or checksum are wrong")
         }
-        guard let codes = try? DumpPayload.libraries(payload, limits: keyspace.settings) else {
+        guard let codes = try? DumpPayload.decodeLibraries(payload, limits: keyspace.settings) else {
             throw RedisError(
                 "the payload must contain only libraries, at most \(Limits.stateLibrariesMaximum)")
         }
@@ -124,9 +128,9 @@ extension StateServer {
             {
                 throw RedisError("Library ", name, " already exists")
             }
-            added.append(try library(name, code))
+            added.append(try compileLibrary(name, code))
         }
-        try store(added, beside: policy == "flush" ? [:] : administration.libraries)
+        try replaceLibraries(added, beside: policy == "flush" ? [:] : administration.libraries)
         keyspace.reply.ok()
     }
 
@@ -137,9 +141,9 @@ extension StateServer {
         var hasCode = false
         var pattern: GlobPattern?
         while let word = words.popFirst() {
-            if !hasCode, word.isWord("withcode") {
+            if !hasCode, word.equalsKeyword("withcode") {
                 hasCode = true
-            } else if pattern == nil, word.isWord("libraryname") {
+            } else if pattern == nil, word.equalsKeyword("libraryname") {
                 guard let name = words.popFirst() else {
                     throw RedisError("library name argument was not given")
                 }

@@ -3,7 +3,7 @@
 // Theory of operation
 //
 //   Commands that concern only the connection (PING, SELECT, SUBSCRIBE, MULTI) are answered immediately. All others are
-//   postponed, and the owner collects them at the end of the event loop turn (`takeAskings`), in one batch per connection. If any
+//   postponed, and the owner collects them at the end of the event loop turn (`takeRaftRequests`), in one batch per connection. If any
 //   request of a batch may write, the Raft leader runs them all (`execute`) and sends back the answers (`answer`). If they only
 //   read, they run locally once this replica has applied all previously acknowledged writes (`read`). Meanwhile the connection's
 //   next requests wait, so that replies stay in order.
@@ -11,7 +11,7 @@
 //   A blocking command doesn't wait at the leader. The leader replies with the keys that it is blocked on, and it is sent again
 //   once one of them has data on this replica.
 //
-//   Only the leader expires keys, so keys expire here only while `execute` or `endKeys` runs.
+//   Only the leader expires keys, so keys expire here only while `execute` or `expireKeysAsLeader` runs.
 //
 //   The leader's keyspace is ahead of the committed state. Replies that reflect uncommitted changes stay in the client's output
 //   until those changes are committed (`committed`).
@@ -20,7 +20,7 @@ import Primitives
 
 /// A client request that must wait for the Raft group before it is answered.
 struct PostponedCall {
-    enum Way {
+    enum Route {
         /// The request is forwarded to the leader, which runs it.
         case leader
         /// The request runs locally, once this replica has all acknowledged writes.
@@ -30,7 +30,7 @@ struct PostponedCall {
     }
 
     let words: ContiguousArray<ByteString>
-    let way: Way
+    let way: Route
     /// Whether the reply is suppressed by CLIENT REPLY.
     var isSilent = false
     /// Whether this request ends its batch.
@@ -38,7 +38,7 @@ struct PostponedCall {
 }
 
 /// The progress of a client's postponed requests.
-enum Asking {
+enum PostponedCallsStatus {
     case nothing
     /// The requests are queued, and will be collected at the end of the event loop turn.
     case listed
@@ -46,8 +46,8 @@ enum Asking {
     case sent(Int)
 }
 
-package enum GroupAsking {
-    case calls(ClientID, GroupCalls)
+package enum RaftClientRequest {
+    case calls(ClientID, ForwardedCalls)
     case read(ClientID)
 }
 
@@ -55,9 +55,10 @@ extension StateServer {
     // MARK: Postponing
 
     /// Queues the current request behind the client's postponed requests, if there are any. Returns whether it was queued.
-    mutating func postponeBehind() -> Bool {
+    mutating func postponeIfOthersPending() -> Bool {
         guard !current.postponed.isEmpty else { return false }
-        if let command = try? commandOfCall(), let way = way(of: command), !goesAlone(command) {
+        if let command = try? lookUpCurrentCommand(), let way = route(of: command), !mustRunUnbatched(command)
+        {
             postpone(command, way)
         } else {
             // The reply, even an error, must follow the earlier requests' replies.
@@ -68,48 +69,48 @@ extension StateServer {
     }
 
     /// Returns whether the command may change the connection's state, so that it can't be batched with other requests.
-    private func goesAlone(_ command: RedisCommand) -> Bool {
+    private func mustRunUnbatched(_ command: RedisCommand) -> Bool {
         command.group == .transactions || command.group == .connection
     }
 
     /// Returns how the command must be run under strong consistency, or nil if it can be answered immediately.
-    mutating func way(of command: RedisCommand) -> PostponedCall.Way? {
+    mutating func route(of command: RedisCommand) -> PostponedCall.Route? {
         switch command.name {
         case "watch", "auth": return .here
-        case "hello": return keyspace.arguments.contains { $0.isWord("auth") } ? .here : nil
+        case "hello": return keyspace.arguments.contains { $0.equalsKeyword("auth") } ? .here : nil
         case "exec":
             guard let transaction = current.transaction, !transaction.hasFailed, !current.isDisturbed else {
                 return nil
             }
             let ways = transaction.calls.map { call in
-                ["eval", "evalsha"].contains(call.command.name) ? .leader : way(of: call.command)
+                ["eval", "evalsha"].contains(call.command.name) ? .leader : route(of: call.command)
             }
             return ways.contains(.leader) ? .leader : ways.contains(.here) ? .here : nil
-        case "eval", "evalsha": return knowsScript(named: command.name) ? .leader : nil
+        case "eval", "evalsha": return ensureScriptCached(named: command.name) ? .leader : nil
         default: break
         }
         if !command.flags.isDisjoint(with: [.write, .needsLeader, .writesCatalog]) { return .leader }
         return command.flags.isDisjoint(with: [.readonly, .readsCatalog]) ? nil : .here
     }
 
-    mutating func postpone(_ command: RedisCommand, _ way: PostponedCall.Way) {
+    mutating func postpone(_ command: RedisCommand, _ way: PostponedCall.Route) {
         let client = current
         var call = PostponedCall(words: keyspace.arguments, way: way)
         call.isSilent = client.replies == .none || client.replies == .allButThis
-        call.isLast = command.flags.contains(.blocking) || goesAlone(command)
+        call.isLast = command.flags.contains(.blocking) || mustRunUnbatched(command)
         client.isStalled = call.isLast || client.postponed.count >= Limits.groupCallsMaximum
         client.postponed.append(call)
-        if case .nothing = client.asking { list(client) }
+        if case .nothing = client.asking { enqueueForRaft(client) }
     }
 
-    mutating func list(_ client: StateClient) {
+    mutating func enqueueForRaft(_ client: StateClient) {
         client.asking = .listed
         askers.append(client.id)
     }
 
     /// Returns whether the script is cached, caching a valid EVAL script first. The text is needed because the leader may not
     /// have it. A script that can't run is rejected locally.
-    private mutating func knowsScript(named name: String) -> Bool {
+    private mutating func ensureScriptCached(named name: String) -> Bool {
         if name == "evalsha" { return scripts[keyspace.arguments[1]] != nil }
         let script = keyspace.arguments[1]
         let digest = ScriptCache.digest(script)
@@ -121,9 +122,9 @@ extension StateServer {
         return true
     }
 
-    private func spoken(_ words: ContiguousArray<ByteString>) -> [ByteString] {
+    private func expandingEvalSHA(_ words: ContiguousArray<ByteString>) -> [ByteString] {
         var words = Array(words)
-        if words[0].isWord("evalsha"), words.count > 1, let script = scripts[words[1]] {
+        if words[0].equalsKeyword("evalsha"), words.count > 1, let script = scripts[words[1]] {
             words.replaceSubrange(0...1, with: ["EVAL", script])
         }
         return words
@@ -132,17 +133,17 @@ extension StateServer {
     // MARK: Calls from the replica
 
     /// Removes and returns the batches of requests that clients have queued since the last call.
-    package mutating func takeAskings() -> [GroupAsking] {
+    package mutating func takeRaftRequests() -> [RaftClientRequest] {
         guard !askers.isEmpty else { return [] }
         let ids = askers
         askers.removeAll(keepingCapacity: true)
         return ids.compactMap { id in
             guard let client = clients[id], case .listed = client.asking else { return nil }
-            return asking(of: client)
+            return makeRaftRequest(of: client)
         }
     }
 
-    private func asking(of client: StateClient) -> GroupAsking {
+    private func makeRaftRequest(of client: StateClient) -> RaftClientRequest {
         var count = 0
         var needsLeader = false
         var wakes = false
@@ -156,65 +157,66 @@ extension StateServer {
         client.asking = .sent(count)
         client.isStalled = true
         guard needsLeader else { return .read(client.id) }
-        var calls = GroupCalls(version: client.version, database: client.database)
+        var calls = ForwardedCalls(version: client.version, database: client.database)
         for call in client.postponed.prefix(count) {
-            if call.words[0].isWord("exec"), let transaction = client.transaction {
-                let watched = client.watched.map { Keyspace.stored($0.key, in: $0.database) }
-                var call = GroupCalls.Call(words: watched)
-                call.transaction = transaction.calls.map { spoken($0.arguments) }
+            if call.words[0].equalsKeyword("exec"), let transaction = client.transaction {
+                let watched = client.watched.map { Keyspace.mutationKey($0.key, in: $0.database) }
+                var call = ForwardedCalls.Call(words: watched)
+                call.transaction = transaction.calls.map { expandingEvalSHA($0.arguments) }
                 call.isDisturbed = client.isDisturbed
                 calls.calls.append(call)
             } else {
-                calls.calls.append(.init(words: spoken(call.words)))
+                calls.calls.append(.init(words: expandingEvalSHA(call.words)))
             }
         }
-        return .calls(client.id, isGuarded ? signed(calls, by: client) : calls)
+        return .calls(client.id, isGuarded ? prefixedWithUser(calls, by: client) : calls)
     }
 
     /// Gives a client the leader's answer; see `answer`.
-    mutating func deliver(_ answer: GroupAnswer, to id: ClientID) {
+    mutating func deliver(_ answer: ForwardedCallsReply, to id: ClientID) {
         guard let client = clients[id], case .sent(let count) = client.asking else { return }
         let expected = count - (answer.waiting == nil ? 0 : 1)
-        guard answer.replies.count == expected else { return giveUp(on: client) }
-        enter(client)
+        guard answer.replies.count == expected else { return disconnectOnReplyMismatch(on: client) }
+        setCurrentClient(client)
         for (call, reply) in zip(client.postponed, answer.replies) {
             if !call.isSilent { keyspace.reply.bytes += reply }
-            if isGuarded { noteAnswer(reply, to: call.words) }
+            if isGuarded { observeLeaderReply(reply, to: call.words) }
             if keyspace.isTracked { invalidateLeadersReads(call.words, of: client) }
-            if call.words[0].isWord("exec") { endTransaction(client) }
+            if call.words[0].equalsKeyword("exec") { endTransaction(client) }
         }
         client.database = answer.database
         keyspace.selected = answer.database
-        if isGuarded { tellMonitors() }
-        if keyspace.isTracked { tellTrackers() }
+        if isGuarded { flushMonitorLines() }
+        if keyspace.isTracked { sendInvalidations() }
         client.postponed.removeFirst(expected)
         client.asking = .nothing
         if let waiting = answer.waiting {
-            wait(client, waiting)
+            blockForwardedCall(client, waiting)
         } else {
             client.waitDeadline = nil
-            goOn(client)
+            continuePostponedCalls(client)
         }
     }
 
     /// Fails a client's requests that the Raft group won't answer.
     ///
     /// - Parameter text: the error message, including its error code.
-    mutating func refuse(_ id: ClientID, _ text: String) {
+    mutating func failPendingRequests(_ id: ClientID, _ text: String) {
         guard let client = clients[id], case .sent(let count) = client.asking else { return }
         let error = Array("-\(text)\r\n".utf8)
-        answer(
-            id, GroupAnswer(database: client.database, replies: Array(repeating: error, count: count)),
+        handleLeaderAnswer(
+            id,
+            ForwardedCallsReply(database: client.database, replies: Array(repeating: error, count: count)),
             now: now)
     }
 
     /// Runs these clients' reads. The keyspace must have every write that was acknowledged before the reads arrived.
-    package mutating func read(_ ids: [ClientID], now: Now) {
+    package mutating func runPendingReads(_ ids: [ClientID], now: Now) {
         setTime(now)
         for id in ids {
             guard let client = clients[id], case .sent(let count) = client.asking else { continue }
             client.asking = .nothing
-            enter(client)
+            setCurrentClient(client)
             client.seen = max(client.seen, position)
             var done = 0
             while done < count, client.blocked == nil, !client.isClosing,
@@ -223,10 +225,10 @@ extension StateServer {
                 runPostponed(client)
                 done += 1
             }
-            if client.blocked == nil { goOn(client) }
-            if !wakeups.woken.isEmpty { forgetWakeup(of: id) }
+            if client.blocked == nil { continuePostponedCalls(client) }
+            if !wakeups.woken.isEmpty { cancelWakeup(of: id) }
         }
-        finish()
+        processWokenClients()
     }
 
     private mutating func runPostponed(_ client: StateClient) {
@@ -236,23 +238,23 @@ extension StateServer {
         let replies = client.replies
         client.replies = call.isSilent ? .none : .all
         isDeciding = true
-        run(client)
+        runCurrentRequest(client)
         isDeciding = false
         client.replies = replies
     }
 
     /// Runs the requests that were queued behind the answered ones, and queues the next batch for the Raft group.
-    mutating func goOn(_ client: StateClient) {
+    mutating func continuePostponedCalls(_ client: StateClient) {
         while let next = client.postponed.first, !client.isClosing, client.blocked == nil {
-            guard next.way == .behind else { return list(client) }
-            enter(client)
+            guard next.way == .behind else { return enqueueForRaft(client) }
+            setCurrentClient(client)
             // Set the remaining requests aside, because this one may itself need the Raft group, as EXEC does.
             let words = client.postponed.removeFirst().words
             let rest = client.postponed
             client.postponed = []
             keyspace.arguments = words
             client.isStalled = false
-            run(client)
+            runCurrentRequest(client)
             client.postponed += rest
             if case .listed = client.asking { return }
         }
@@ -260,30 +262,35 @@ extension StateServer {
         woken.append(client.id)
     }
 
-    private mutating func giveUp(on client: StateClient) {
+    private mutating func disconnectOnReplyMismatch(on client: StateClient) {
         notices.append(
             "disconnected a client whose requests were only partly answered: update all replicas")
-        closeSoon(client)
+        closeAfterOutput(client)
     }
 
     // MARK: Blocking commands
 
-    private mutating func wait(_ client: StateClient, _ waiting: GroupAnswer.Waiting) {
+    private mutating func blockForwardedCall(
+        _ client: StateClient, _ waiting: ForwardedCallsReply.BlockedCall
+    ) {
         if client.waitDeadline == nil, waiting.timeout > 0 {
             client.waitDeadline = now.monotonic + .milliseconds(UInt64(min(waiting.timeout, 1 << 53)))
         }
         keyspace.selected = client.database
         let group = client.postponed.first.flatMap { keyspace.group(readBy: $0.words) }
-        keyspace.wait = Wait(keys: waiting.keys, purpose: .ask(waiting.kind, group: group), timeout: 0)
-        block()
+        keyspace.wait = BlockingCondition(
+            keys: waiting.keys, purpose: .ask(waiting.kind, group: group), timeout: 0)
+        blockCurrentClient()
         if let timeout = client.waitDeadline { timeouts.set(client.id, at: timeout) }
         // Data may have arrived since the leader answered, so retry if it has. XREAD is always retried immediately, and then
         // blocks locally.
         let isRead = waiting.kind == .stream && group == nil
         if isRead
-            || waiting.keys.contains(where: { supply(of: $0, in: client.database, waiting.kind, group) > 0 })
+            || waiting.keys.contains(where: {
+                servableClientCount(of: $0, in: client.database, waiting.kind, group) > 0
+            })
         {
-            askAgain(client)
+            retryBlockedRequest(client)
         }
     }
 
@@ -293,31 +300,31 @@ extension StateServer {
     ///
     /// - Parameter isDisturbed: returns whether one of the given keys has changed since the client watched it.
     package mutating func execute(
-        _ asked: GroupCalls, now: Now, isDisturbed: ([ByteString]) -> Bool
-    ) -> GroupAnswer {
+        _ asked: ForwardedCalls, now: Now, isDisturbed: ([ByteString]) -> Bool
+    ) -> ForwardedCallsReply {
         setTime(now)
-        let asked = signIn(asked)
+        let asked = adoptForwardedUser(asked)
         keyspace.ends = keyspace.now
-        keyspace.shareEvents()
+        keyspace.beginSharingEvents()
         defer { keyspace.ends = .min }
         guest.version = asked.version
         guest.database = asked.database
         guest.isClosing = false
-        enter(guest)
+        setCurrentClient(guest)
         isDeciding = true
-        var answer = GroupAnswer(database: asked.database, replies: [])
+        var answer = ForwardedCallsReply(database: asked.database, replies: [])
         for call in asked.calls {
             let start = keyspace.reply.bytes.count
             if let transaction = call.transaction {
-                prepare(transaction)
+                queueForwardedTransaction(transaction)
                 guest.isDisturbed =
                     call.isDisturbed
-                    || !call.words.isEmpty && (haveChanged(call.words) || isDisturbed(call.words))
+                    || !call.words.isEmpty && (batchChangedAnyKey(call.words) || isDisturbed(call.words))
                 keyspace.arguments = ["EXEC"]
             } else {
                 keyspace.arguments = ContiguousArray(call.words)
             }
-            run(guest)
+            runCurrentRequest(guest)
             if let wait = guestWait {
                 guestWait = nil
                 answer.waiting = .init(keys: wait.keys, kind: wait.purpose.kind, timeout: wait.timeout)
@@ -329,22 +336,22 @@ extension StateServer {
         keyspace.strong.sharedEvents = []
         isDeciding = false
         keyspace.reply.bytes.removeAll(keepingCapacity: keyspace.reply.bytes.capacity <= 1 << 16)
-        finish()
+        processWokenClients()
         return answer
     }
 
     /// Whether an earlier request of this batch has changed one of the keys.
-    private func haveChanged(_ keys: [ByteString]) -> Bool {
-        keyspace.mutations.contains { !$0.isOfConsumerGroup && $0.key.map(keys.contains) ?? true }
+    private func batchChangedAnyKey(_ keys: [ByteString]) -> Bool {
+        keyspace.mutations.contains { !$0.changesConsumerGroup && $0.key.map(keys.contains) ?? true }
     }
 
-    private mutating func prepare(_ calls: [[ByteString]]) {
+    private mutating func queueForwardedTransaction(_ calls: [[ByteString]]) {
         guest.transaction = StateClient.Transaction()
         for words in calls {
             keyspace.arguments = ContiguousArray(words)
             do {
-                let command = try commandOfCall()
-                if isOfConnection(command) {
+                let command = try lookUpCurrentCommand()
+                if changesConnectionState(command) {
                     throw RedisError(
                         "\(command.name) is not allowed in a transaction under `consistency: strong`")
                 }
@@ -356,42 +363,42 @@ extension StateServer {
     }
 
     /// Whether the command would change the connection, which the leader doesn't have.
-    private func isOfConnection(_ command: RedisCommand) -> Bool {
+    private func changesConnectionState(_ command: RedisCommand) -> Bool {
         guard command.group == .connection || command.group == .pubsub else { return false }
         return !["select", "ping", "echo", "publish", "spublish"].contains(command.name)
     }
 
     /// Removes expired keys, which only the leader does.
-    package mutating func endKeys(now: Now) {
+    package mutating func expireKeysAsLeader(now: Now) {
         setTime(now)
         keyspace.ends = keyspace.now
-        keyspace.shareEvents()
-        _ = keyspace.expireDue(atMost: Limits.stateExpiriesAtOnce)
+        keyspace.beginSharingEvents()
+        _ = keyspace.removeExpiredKeys(atMost: Limits.stateExpiriesAtOnce)
         keyspace.ends = .min
         keyspace.strong.sharedEvents = []
-        serveReady()
-        finish()
+        serveBlockedClients()
+        processWokenClients()
     }
 
     // MARK: Rolling back a deposed leader
 
     /// Disconnects the clients whose replies reflect log entries from `index` on, because those entries were discarded.
-    package mutating func disown(from index: UInt64, now: Now) {
+    package mutating func disconnectRolledBackClients(from index: UInt64, now: Now) {
         setTime(now)
         for id in clients.keys.sorted() {
             guard let client = clients[id], client.seen >= index else { continue }
             client.output = []
             client.seen = 0
-            closeSoon(client)
+            closeAfterOutput(client)
         }
-        finish()
+        processWokenClients()
     }
 
     /// Empties the keyspace.
-    package mutating func forgetAll(now: Now) {
+    package mutating func clearKeyspace(now: Now) {
         setTime(now)
         keyspace.apply([.deleteAll])
-        finish()
+        processWokenClients()
     }
 }
 

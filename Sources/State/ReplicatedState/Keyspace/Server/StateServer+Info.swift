@@ -29,7 +29,7 @@ extension StateServer {
         section(
             "replication", "Replication",
             [("role", "master"), ("connected_slaves", "0"), ("master_repl_offset", "0")])
-        section("cpu", "CPU", processorFields)
+        section("cpu", "CPU", cpuFields)
         section("modules", "Modules", [])
         section("commandstats", "Commandstats", commandFields)
         section(
@@ -57,7 +57,7 @@ extension StateServer {
         writeMap(fields)
     }
 
-    mutating func tellVersion() {
+    mutating func replyWithVersion() {
         keyspace.reply.verbatim(
             Array("mesh, with the commands of Redis ver. \(StateServer.redisVersion)\n".utf8))
     }
@@ -103,7 +103,7 @@ extension StateServer {
         ]
     }
 
-    private var processorFields: [(String, String)] {
+    private var cpuFields: [(String, String)] {
         guard let time = configuration.system.processorTime?() else { return [] }
         return [
             ("used_cpu_sys", Self.decimal(time.system, 1_000_000)),

@@ -14,7 +14,7 @@ package struct ReplicaDescription: Sendable {
 
 extension StateServer {
     mutating func replicaInfo() throws(RedisError) {
-        guard let section = hooks.sections.first(where: { $0.name == "crdt" }) else { throw noReplicas }
+        guard let section = hooks.sections.first(where: { $0.name == "crdt" }) else { throw noReplicasError }
         let fields = section.fields()
         keyspace.reply.map(fields.count)
         for (name, value) in fields {
@@ -24,7 +24,7 @@ extension StateServer {
     }
 
     mutating func listReplicas() throws(RedisError) {
-        guard let replicas = hooks.replicas?() else { throw noReplicas }
+        guard let replicas = hooks.replicas?() else { throw noReplicasError }
         keyspace.reply.array(replicas.count)
         for replica in replicas {
             keyspace.reply.map(5)
@@ -44,7 +44,7 @@ extension StateServer {
     /// Implements CRDT.FORGET, which removes all epochs of a replica. The argument is its name from CRDT.REPLICAS, with or
     /// without the epoch.
     mutating func forgetReplica() throws(RedisError) {
-        guard let forget = hooks.forget else { throw noReplicas }
+        guard let forget = hooks.forget else { throw noReplicasError }
         let word = keyspace.arguments[1].text
         let digits = word.prefix { $0 != "." }
         guard digits.utf8.count == 16, let hash = UInt64(digits, radix: 16) else {
@@ -54,5 +54,5 @@ extension StateServer {
         keyspace.reply.ok()
     }
 
-    private var noReplicas: RedisError { RedisError("this state has no replicas") }
+    private var noReplicasError: RedisError { RedisError("this state has no replicas") }
 }

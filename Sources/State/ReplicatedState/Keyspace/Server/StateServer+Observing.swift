@@ -30,11 +30,11 @@ struct LatencyEvent {
 
 extension StateServer {
     /// The thresholds, in nanoseconds, for the slow log and for LATENCY events.
-    var slowDuration: UInt64 {
-        StateServer.duration(setting("slowlog-log-slower-than"), least: 0, unit: 1_000)
+    var slowLogThreshold: UInt64 {
+        StateServer.duration(integerSetting("slowlog-log-slower-than"), least: 0, unit: 1_000)
     }
-    var latencyDuration: UInt64 {
-        StateServer.duration(setting("latency-monitor-threshold"), least: 1, unit: 1_000_000)
+    var latencyThreshold: UInt64 {
+        StateServer.duration(integerSetting("latency-monitor-threshold"), least: 1, unit: 1_000_000)
     }
 
     private static func duration(_ count: Int, least: Int, unit: UInt64) -> UInt64 {
@@ -42,12 +42,12 @@ extension StateServer {
     }
 
     @inline(__always)
-    mutating func noteCall(_ command: RedisCommand, since start: UInt64) {
+    mutating func recordCallStatistics(_ command: RedisCommand, since start: UInt64) {
         tick = configuration.system.clock()
         let duration = tick &- start
         statistics.calls[command.number].calls &+= 1
         statistics.calls[command.number].nanoseconds &+= duration
-        if duration >= observedDuration { observe(command, duration) }
+        if duration >= observedDuration { observeCommand(command, duration) }
     }
 
     /// Counts an error by its code.
@@ -71,12 +71,12 @@ extension StateServer {
         }
     }
 
-    private mutating func observe(_ command: RedisCommand, _ duration: UInt64) {
-        if !command.flags.contains(.skipMonitor) { show(command, keyspace.arguments) }
-        if duration >= latencyDuration {
+    private mutating func observeCommand(_ command: RedisCommand, _ duration: UInt64) {
+        if !command.flags.contains(.skipMonitor) { queueMonitorLine(command, keyspace.arguments) }
+        if duration >= latencyThreshold {
             noteLatency(command.flags.contains(.fast) ? "fast-command" : "command", Int(duration / 1_000_000))
         }
-        guard duration >= slowDuration, !command.flags.contains(.skipSlowlog) else { return }
+        guard duration >= slowLogThreshold, !command.flags.contains(.skipSlowlog) else { return }
         let all = redacted(command, keyspace.arguments)
         var words = all.prefix(all.count > 32 ? 31 : 32).map { word in
             word.count <= 128
@@ -89,7 +89,7 @@ extension StateServer {
                 number: administration.slowCallCount, time: now.wall, microseconds: Int(duration / 1000),
                 words: words,
                 address: current.address, name: current.name))
-        let most = min(setting("slowlog-max-len"), Limits.stateLogEntriesMaximum)
+        let most = min(integerSetting("slowlog-max-len"), Limits.stateLogEntriesMaximum)
         administration.slowCallCount += 1
         administration.slowCalls.removeFirst(max(administration.slowCalls.count - most, 0))
     }
@@ -101,8 +101,8 @@ extension StateServer {
                 switch command.name {
                 case "auth": position > 0
                 case "acl|setuser": position > 1
-                case "hello": words[..<position].suffix(2).contains { $0.isWord("auth") }
-                case "config|set": position > 2 && words[position - 1].isWord("requirepass")
+                case "hello": words[..<position].suffix(2).contains { $0.equalsKeyword("auth") }
+                case "config|set": position > 2 && words[position - 1].equalsKeyword("requirepass")
                 default: false
                 }
             return isSecret ? "(redacted)" : words[position]
@@ -112,10 +112,11 @@ extension StateServer {
     // MARK: SLOWLOG
 
     mutating func listSlowCalls() throws(RedisError) {
-        try allowWords(atMost: 3)
+        try checkArgumentCount(atMost: 3)
         let count =
             keyspace.arguments.count == 3
-            ? try keyspace.count(2, atLeast: -1, or: "count should be greater than or equal to -1") : 10
+            ? try keyspace.countArgument(2, atLeast: -1, or: "count should be greater than or equal to -1")
+            : 10
         let calls = administration.slowCalls.suffix(count < 0 ? .max : count).reversed()
         keyspace.reply.array(calls.count)
         for call in calls {
@@ -123,7 +124,7 @@ extension StateServer {
             for number in [call.number, Int(call.time.seconds), call.microseconds] {
                 keyspace.reply.integer(number)
             }
-            write(call.words)
+            replyWithArray(call.words)
             keyspace.reply.bulk(call.address)
             keyspace.reply.bulk(call.name)
         }
@@ -184,7 +185,7 @@ extension StateServer {
         guard !current.isMonitor else { return }
         current.isMonitor = true
         administration.monitors.append(current.id)
-        settleGuards()
+        updateCommandGuards()
         keyspace.reply.ok()
     }
 
@@ -193,11 +194,11 @@ extension StateServer {
         client.isMonitor = false
         administration.monitors.removeAll { $0 == client.id }
         if administration.monitors.isEmpty { administration.monitorLines = [] }
-        settleGuards()
+        updateCommandGuards()
     }
 
     /// Queues a MONITOR line for a call of the current client. A call forwarded to the leader is shown on its client's replica.
-    func show(_ command: RedisCommand, _ words: ContiguousArray<ByteString>) {
+    func queueMonitorLine(_ command: RedisCommand, _ words: ContiguousArray<ByteString>) {
         guard !administration.monitors.isEmpty, !command.flags.contains(.admin),
             current !== guest || keyspace.isInScript,
             administration.monitorLines.count <= Limits.statePushBytesMaximum
@@ -221,16 +222,16 @@ extension StateServer {
     }
 
     /// Handles the leader's reply to a call of the current client: updates its authentication, and shows the call to monitors.
-    func noteAnswer(_ reply: [UInt8], to words: ContiguousArray<ByteString>) {
-        if reply.first == UInt8(ascii: "+") { keepAccess(current, after: words) }
+    func observeLeaderReply(_ reply: [UInt8], to words: ContiguousArray<ByteString>) {
+        if reply.first == UInt8(ascii: "+") { keepAuthenticated(current, after: words) }
         guard !administration.monitors.isEmpty else { return }
-        if words[0].isWord("exec") {
-            for call in current.transaction?.calls ?? [] { show(call.command, call.arguments) }
+        if words[0].equalsKeyword("exec") {
+            for call in current.transaction?.calls ?? [] { queueMonitorLine(call.command, call.arguments) }
         }
-        if let command = table.command(calledBy: words) { show(command, words) }
+        if let command = table.command(calledBy: words) { queueMonitorLine(command, words) }
     }
 
-    mutating func tellMonitors() {
+    mutating func flushMonitorLines() {
         let lines = administration.monitorLines
         guard !lines.isEmpty else { return }
         administration.monitorLines = []

@@ -4,10 +4,10 @@ import Primitives
 
 extension StateServer {
     mutating func pauseClients() throws(RedisError) {
-        try allowWords(atMost: 4)
+        try checkArgumentCount(atMost: 4)
         let arguments = keyspace.arguments
-        let isOfAll = arguments.count == 3 || arguments[3].isWord("all")
-        guard isOfAll || arguments[3].isWord("write") else {
+        let isOfAll = arguments.count == 3 || arguments[3].equalsKeyword("all")
+        guard isOfAll || arguments[3].equalsKeyword("write") else {
             throw RedisError("CLIENT PAUSE mode must be WRITE or ALL")
         }
         guard let duration = arguments[2].integer else {
@@ -17,13 +17,13 @@ extension StateServer {
         let end = now.monotonic + .milliseconds(UInt64(min(duration, 1 << 40)))
         let earlier = administration.pause
         administration.pause = (max(end, earlier?.end ?? end), isOfAll || earlier?.isOfAll == true)
-        settleGuards()
+        updateCommandGuards()
         keyspace.reply.ok()
     }
 
     mutating func unpauseClients() {
         endPause()
-        settleGuards()
+        updateCommandGuards()
         keyspace.reply.ok()
     }
 
@@ -35,9 +35,9 @@ extension StateServer {
 
     /// Holds the current request if CLIENT PAUSE applies to it, and returns whether it did. A request already passed to the Raft
     /// group isn't held.
-    mutating func holds(_ client: StateClient) -> Bool {
+    mutating func holdIfPaused(_ client: StateClient) -> Bool {
         guard let pause = administration.pause, !isDeciding, client.isAuthenticated,
-            let command = try? commandOfCall(), pause.isOfAll || mayWrite(command, keyspace.arguments)
+            let command = try? lookUpCurrentCommand(), pause.isOfAll || mayWrite(command, keyspace.arguments)
         else { return false }
         client.heldCall = keyspace.arguments
         client.isStalled = true
@@ -46,17 +46,17 @@ extension StateServer {
     }
 
     /// Runs the request that CLIENT PAUSE held, if it may run now. Returns whether the client's next requests may run too.
-    mutating func resume(_ client: StateClient) -> Bool {
+    mutating func resumeHeldRequest(_ client: StateClient) -> Bool {
         guard let words = client.heldCall, client.postponed.isEmpty, !client.isClosing,
             !administration.held.contains(client.id)
         else { return false }
         client.heldCall = nil
         client.isStalled = false
         client.lastUse = now
-        enter(client)
+        setCurrentClient(client)
         keyspace.arguments = words
         let hasLocks = keyspace.large.locksKeys || keyspace.large.holdsWriters
-        if hasLocks, isLockedOut(client) { lockOut(client) } else { run(client) }
+        if hasLocks, mustWaitForLock(client) { stallUntilUnlocked(client) } else { runCurrentRequest(client) }
         return !client.isStalled
     }
 

@@ -4,7 +4,7 @@ import Primitives
 
 /// The channels of SSUBSCRIBE and SPUBLISH. This server has no shards, so they are ordinary channels with a marker prefix, and
 /// pattern subscriptions don't match them.
-enum Shard {
+enum ShardChannel {
     private static let marker = Array("\0mesh-shard:".utf8)
 
     static func channel(_ name: ByteString, _ isShard: Bool) -> ByteString {
@@ -22,7 +22,7 @@ extension StateServer {
 
     mutating func subscribe(isPattern: Bool, isShard: Bool = false) throws(RedisError) {
         for index in 1..<keyspace.arguments.count {
-            let name = Shard.channel(keyspace.arguments[index], isShard)
+            let name = ShardChannel.channel(keyspace.arguments[index], isShard)
             let has = isPattern ? current.patterns.contains(name) : current.channels.contains(name)
             if !has {
                 guard current.subscriptions < Limits.stateSubscriptionsMaximum else {
@@ -32,19 +32,20 @@ extension StateServer {
                 if isPattern { current.patterns.append(name) } else { current.channels.append(name) }
                 addSubscriber(current.id, to: name, isPattern: isPattern)
             }
-            confirm(isPattern ? "psubscribe" : isShard ? "ssubscribe" : "subscribe", name, isShard)
+            writeSubscriptionReply(
+                isPattern ? "psubscribe" : isShard ? "ssubscribe" : "subscribe", name, isShard)
         }
     }
 
     mutating func unsubscribe(isPattern: Bool, isShard: Bool = false) {
-        var names = keyspace.arguments.dropFirst().map { Shard.channel($0, isShard) }
+        var names = keyspace.arguments.dropFirst().map { ShardChannel.channel($0, isShard) }
         if names.isEmpty {
             names =
                 isPattern
-                ? current.patterns : current.channels.filter { (Shard.name(of: $0) != nil) == isShard }
+                ? current.patterns : current.channels.filter { (ShardChannel.name(of: $0) != nil) == isShard }
         }
         let kind = isPattern ? "punsubscribe" : isShard ? "sunsubscribe" : "unsubscribe"
-        if names.isEmpty { return confirm(kind, nil, isShard) }
+        if names.isEmpty { return writeSubscriptionReply(kind, nil, isShard) }
         for name in names {
             removeSubscriber(current, from: name, isPattern: isPattern)
             if isPattern {
@@ -52,16 +53,20 @@ extension StateServer {
             } else {
                 current.channels.removeAll { $0 == name }
             }
-            confirm(kind, name, isShard)
+            writeSubscriptionReply(kind, name, isShard)
         }
     }
 
-    private mutating func confirm(_ kind: String, _ name: ByteString?, _ isShard: Bool) {
+    private mutating func writeSubscriptionReply(_ kind: String, _ name: ByteString?, _ isShard: Bool) {
         keyspace.reply.push(3)
         keyspace.reply.bulk(kind)
-        if let name { keyspace.reply.bulk(Shard.name(of: name) ?? name) } else { keyspace.reply.null() }
+        if let name {
+            keyspace.reply.bulk(ShardChannel.name(of: name) ?? name)
+        } else {
+            keyspace.reply.null()
+        }
         keyspace.reply.integer(
-            isShard ? current.shardChannels : current.subscriptions - current.shardChannels)
+            isShard ? current.shardChannelCount : current.subscriptions - current.shardChannelCount)
     }
 
     private mutating func addSubscriber(_ id: ClientID, to name: ByteString, isPattern: Bool) {
@@ -86,7 +91,7 @@ extension StateServer {
     // MARK: Publishing
 
     mutating func publish(isShard: Bool = false) {
-        let channel = Shard.channel(keyspace.arguments[1], isShard)
+        let channel = ShardChannel.channel(keyspace.arguments[1], isShard)
         let message = keyspace.arguments[2]
         let count = publish(message, to: channel)
         keyspace.reply.integer(count)
@@ -97,7 +102,7 @@ extension StateServer {
     @discardableResult
     package mutating func publish(_ message: ByteString, to channel: ByteString) -> Int {
         var count = 0
-        let shard = Shard.name(of: channel)
+        let shard = ShardChannel.name(of: channel)
         for id in channels[channel] ?? [] {
             deliver(to: id, [(shard == nil ? "message" : "smessage", shard ?? channel), ("", message)])
             count += 1
@@ -146,7 +151,7 @@ extension StateServer {
         if client.isClosing { return }
         let origin = current
         let selected = keyspace.selected
-        enter(client)
+        setCurrentClient(client)
         write(&keyspace.reply)
         // Drop a subscriber that doesn't read its messages, before they take all memory.
         let most = client.isPaused ? unreadPushMaximum : Limits.statePushBytesMaximum
@@ -155,7 +160,7 @@ extension StateServer {
             keyspace.reply.isTooLong = false
             client.isClosing = true
         }
-        enter(origin)
+        setCurrentClient(origin)
         keyspace.selected = selected
     }
 
@@ -169,11 +174,13 @@ extension StateServer {
 
     mutating func listChannels(isShard: Bool = false) {
         let pattern = keyspace.arguments.count > 2 ? GlobPattern(keyspace.arguments[2]) : nil
-        write(channelNames(isShard: isShard).filter { pattern?.matches($0) ?? true })
+        replyWithArray(channelNames(isShard: isShard).filter { pattern?.matches($0) ?? true })
     }
 
     func channelNames(isShard: Bool) -> [ByteString] {
-        isShard ? channels.keys.compactMap(Shard.name) : channels.keys.filter { Shard.name(of: $0) == nil }
+        isShard
+            ? channels.keys.compactMap(ShardChannel.name)
+            : channels.keys.filter { ShardChannel.name(of: $0) == nil }
     }
 
     mutating func countSubscribers(isShard: Bool = false) {
@@ -182,7 +189,7 @@ extension StateServer {
         for index in 2..<max(keyspace.arguments.count, 2) {
             let name = keyspace.arguments[index]
             keyspace.reply.bulk(name)
-            keyspace.reply.integer(channels[Shard.channel(name, isShard)]?.count ?? 0)
+            keyspace.reply.integer(channels[ShardChannel.channel(name, isShard)]?.count ?? 0)
         }
     }
 

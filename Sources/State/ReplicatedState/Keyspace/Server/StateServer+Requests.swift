@@ -7,17 +7,17 @@ import Primitives
 
 extension StateServer {
     /// Makes `client` the current client, to which replies are written.
-    mutating func enter(_ client: StateClient) {
+    mutating func setCurrentClient(_ client: StateClient) {
         guard client !== current else { return }
         swap(&current.output, &keyspace.reply.bytes)
-        noteOutput(current)
+        markHasOutput(current)
         current = client
         swap(&current.output, &keyspace.reply.bytes)
         keyspace.reply.version = client.version
         keyspace.selected = client.database
     }
 
-    mutating func noteOutput(_ client: StateClient) {
+    mutating func markHasOutput(_ client: StateClient) {
         guard !client.isListed, !client.output.isEmpty || client.isClosing, client !== nobody,
             client !== guest
         else { return }
@@ -26,13 +26,13 @@ extension StateServer {
     }
 
     /// Runs a connection's requests until none is left or the connection has to wait.
-    mutating func work(_ client: StateClient) {
-        if client.isStalled, !resume(client) { return }
-        enter(client)
+    mutating func processRequests(_ client: StateClient) {
+        if client.isStalled, !resumeHeldRequest(client) { return }
+        setCurrentClient(client)
         swap(&parser, &client.parser)
         defer {
             swap(&parser, &client.parser)
-            if !client.isHungry || client.unreadInput > 0 { noteInput(client) }
+            if !client.isHungry || client.unreadInput > 0 { updateUnreadInput(client) }
         }
         parser.bulkBytesMaximum = keyspace.settings.stringBytesMaximum
         parser.requestBytesMaximum = keyspace.settings.requestBytesMaximum
@@ -45,11 +45,11 @@ extension StateServer {
             keyspace.reply.bytes.count < Limits.stateUnreadReplyBytesMaximum
         {
             client.isHungry = false
-            if isTurnFull { return wait(client) }
+            if isTurnFull { return deferToNextTurn(client) }
             switch parser.next() {
             case .incomplete:
                 client.isHungry = true
-                parser.shrink()
+                parser.releaseExcessCapacity()
                 if keyspace.arguments.capacity > Limits.stateArgumentsKept { keyspace.arguments = [] }
                 return
             case .violation(let text):
@@ -58,44 +58,44 @@ extension StateServer {
                 return
             case .request:
                 swap(&keyspace.arguments, &parser.arguments)
-                if keyspace.large.locksKeys || keyspace.large.holdsWriters, isLockedOut(client) {
-                    return lockOut(client)
+                if keyspace.large.locksKeys || keyspace.large.holdsWriters, mustWaitForLock(client) {
+                    return stallUntilUnlocked(client)
                 }
-                run(client)
+                runCurrentRequest(client)
                 if parser.isUnauthenticated { parser.isUnauthenticated = !client.isAuthenticated }
             }
         }
     }
 
     /// Updates the count of bytes that the client has sent and that haven't run yet.
-    private mutating func noteInput(_ client: StateClient) {
+    private mutating func updateUnreadInput(_ client: StateClient) {
         let unread = client.isHungry || clients[client.id] == nil ? 0 : client.parser.pendingBytes
         unreadInput += unread - client.unreadInput
         client.unreadInput = unread
     }
 
-    private mutating func wait(_ client: StateClient) {
+    private mutating func deferToNextTurn(_ client: StateClient) {
         guard !client.isWaiting else { return }
         client.isWaiting = true
         waiting.append(client.id)
     }
 
     /// Finishes a call into the server by running the requests of the clients that it has woken.
-    mutating func finish() {
-        if keyspace.isTracked { tellTrackers() }
+    mutating func processWokenClients() {
+        if keyspace.isTracked { sendInvalidations() }
         // This loop terminates, because a client that is woken again has consumed some of its input.
         while !woken.isEmpty {
             let id = woken.removeFirst()
             tick = configuration.system.clock()
-            if let client = clients[id] { work(client) }
+            if let client = clients[id] { processRequests(client) }
         }
-        enter(nobody)
+        setCurrentClient(nobody)
         keyspace.reply.bytes.removeAll(keepingCapacity: true)
     }
 
     /// Runs the request that is in the keyspace's arguments.
-    mutating func run(_ client: StateClient) {
-        if isGuarded, holds(client) { return }
+    mutating func runCurrentRequest(_ client: StateClient) {
+        if isGuarded, holdIfPaused(client) { return }
         statistics.commands &+= 1
         let start = keyspace.reply.bytes.count
         let mode = client.replies
@@ -103,17 +103,17 @@ extension StateServer {
         dispatch()
         if keyspace.large.isDeferred { startJob(for: client) }
         if keyspace.large.elements != elements, !isShared { client.seen = keyspace.large.batch }
-        if keyspace.reply.isTooLong { refuseReply(from: start) }
-        if mode != .all || client.replies != .all { silence(client, mode, from: start) }
-        if !keyspace.disturbed.isEmpty { disturb() }
-        if !keyspace.ready.isEmpty { serveReady() }
+        if keyspace.reply.isTooLong { replaceOversizedReply(from: start) }
+        if mode != .all || client.replies != .all { applyReplyMode(client, mode, from: start) }
+        if !keyspace.disturbed.isEmpty { markWatchersDirty() }
+        if !keyspace.ready.isEmpty { serveBlockedClients() }
         if !keyspace.events.isEmpty { publishEvents() }
         if keyspace.isTracked { finishTracking(client) }
-        if isGuarded { tellMonitors() }
+        if isGuarded { flushMonitorLines() }
     }
 
     /// Replaces the incomplete reply that was written since `start` with an error.
-    mutating func refuseReply(from start: Int) {
+    mutating func replaceOversizedReply(from start: Int) {
         keyspace.reply.isTooLong = false
         keyspace.reply.bytes = Array(keyspace.reply.bytes.prefix(start))
         keyspace.reply.error(
@@ -122,7 +122,9 @@ extension StateServer {
     }
 
     /// CLIENT REPLY: discards the reply. Messages of SUBSCRIBE and its relatives aren't replies, and are sent regardless.
-    private mutating func silence(_ client: StateClient, _ mode: StateClient.Replies, from start: Int) {
+    private mutating func applyReplyMode(
+        _ client: StateClient, _ mode: StateClient.ReplyMode, from start: Int
+    ) {
         switch (mode, client.replies) {
         case (_, .none), (.allButThis, .allButThis):
             if client.lastCommand?.name.hasSuffix("subscribe") != true {
@@ -137,23 +139,25 @@ extension StateServer {
 
     private mutating func dispatch() {
         let isPostponed = isShared && !isDeciding
-        if isPostponed, postponeBehind() { return }
+        if isPostponed, postponeIfOthersPending() { return }
         let command: RedisCommand
         do {
-            command = try commandOfCall()
-            try admit(command)
+            command = try lookUpCurrentCommand()
+            try checkCommandAllowed(command)
         } catch {
-            return speaksHTTP ? refuseHTTP() : refuse(error)
+            return isHTTPRequest ? refuseHTTP() : rejectCommand(error)
         }
-        if current.isInTransaction, !Self.runsInTransaction(command) { return queue(command) }
-        if isPostponed, let way = way(of: command) { return postpone(command, way) }
+        if current.isInTransaction, !Self.bypassesTransactionQueue(command) {
+            return queueInTransaction(command)
+        }
+        if isPostponed, let way = route(of: command) { return postpone(command, way) }
         call(command)
     }
 
     /// Whether the request looks like HTTP (`POST` or `Host:`). A program that fetches URLs for others can be tricked into
     /// sending such a request, followed by Redis commands.
-    private var speaksHTTP: Bool {
-        keyspace.arguments[0].isWord("post") || keyspace.arguments[0].isWord("host:")
+    private var isHTTPRequest: Bool {
+        keyspace.arguments[0].equalsKeyword("post") || keyspace.arguments[0].equalsKeyword("host:")
     }
 
     private mutating func refuseHTTP() {
@@ -166,8 +170,8 @@ extension StateServer {
     }
 
     /// Rejects the current command with `error`, and makes its transaction fail, if there is one.
-    private mutating func refuse(_ error: RedisError) {
-        guard keyspace.arguments[0].isWord("exec") else {
+    private mutating func rejectCommand(_ error: RedisError) {
+        guard keyspace.arguments[0].equalsKeyword("exec") else {
             noteRejection(error.text)
             current.transaction?.hasFailed = true
             return keyspace.reply.error(error.text)
@@ -182,9 +186,9 @@ extension StateServer {
     }
 
     /// Looks up the command or subcommand named by the current arguments, and checks their count.
-    mutating func commandOfCall() throws(RedisError) -> RedisCommand {
+    mutating func lookUpCurrentCommand() throws(RedisError) -> RedisCommand {
         if keyspace.arguments[0] != called.word {
-            guard let index = table.index(of: keyspace.arguments[0]) else { throw unknownCommand() }
+            guard let index = table.index(of: keyspace.arguments[0]) else { throw unknownCommandError() }
             called = (keyspace.arguments[0], table.commands[index])
         }
         var command = called.command
@@ -199,11 +203,11 @@ extension StateServer {
             }
             command = subcommand
         }
-        guard command.allowsCount(count) else { throw .arity(command.name) }
+        guard command.acceptsArgumentCount(count) else { throw .wrongArgumentCount(command.name) }
         return command
     }
 
-    private mutating func unknownCommand() -> RedisError {
+    private mutating func unknownCommandError() -> RedisError {
         // Cut each argument at its first zero byte, as Redis's C strings do.
         func word(_ argument: ByteString) -> ArraySlice<UInt8> { argument.bytes.prefix { $0 != 0 } }
         var text = Array("unknown command '".utf8) + word(keyspace.arguments[0]).prefix(128)
@@ -218,23 +222,23 @@ extension StateServer {
     }
 
     /// Throws unless the command may run now on this connection.
-    private mutating func admit(_ command: RedisCommand) throws(RedisError) {
+    private mutating func checkCommandAllowed(_ command: RedisCommand) throws(RedisError) {
         if !current.isAuthenticated, !command.flags.contains(.noAuth) {
             throw RedisError(coded: "NOAUTH Authentication required.")
         }
         if current.isInTransaction, command.flags.contains(.noMulti) {
             throw RedisError("Command not allowed inside a transaction")
         }
-        if isGuarded { try admitToUser(command) }
+        if isGuarded { try checkUserPermissions(command) }
         if command.flags.contains(.protected), !configuration.allowsDebug {
             throw RedisError(
                 "DEBUG command not allowed. If the enable-debug-command option is set to \"local\", you can "
                     + "run it from a local connection, otherwise you need to set this option in the "
                     + "configuration file, and then restart the server.")
         }
-        if configuration.consistency != .none { try admitToReplicas(command) }
-        if configuration.memoryMaximum > 0 { try admitToMemory(command) }
-        if writeRefusal != nil { try admitToFullDisk(command) }
+        if configuration.consistency != .none { try checkConsistencyAllows(command) }
+        if configuration.memoryMaximum > 0 { try checkMemoryAllows(command) }
+        if writeRefusal != nil { try checkDiskAllows(command) }
         if current.subscriptions > 0, current.version == 2, !Self.runsWhileSubscribed(command) {
             throw RedisError(
                 "Can't execute '\(command.name)': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / "
@@ -242,7 +246,7 @@ extension StateServer {
         }
     }
 
-    private mutating func admitToFullDisk(_ command: RedisCommand) throws(RedisError) {
+    private mutating func checkDiskAllows(_ command: RedisCommand) throws(RedisError) {
         guard let writeRefusal else { return }
         var mayWrite = !command.flags.isDisjoint(with: [.write, .writesCatalog])
         if command.name == "exec", let transaction = current.transaction {
@@ -253,7 +257,7 @@ extension StateServer {
         if mayWrite { throw RedisError(coded: writeRefusal) }
     }
 
-    private mutating func admitToMemory(_ command: RedisCommand) throws(RedisError) {
+    private mutating func checkMemoryAllows(_ command: RedisCommand) throws(RedisError) {
         guard countedMemory > configuration.memoryMaximum else { return }
         var isRefused = command.flags.contains(.denyoom)
         if let transaction = current.transaction {
@@ -266,7 +270,7 @@ extension StateServer {
     }
 
     /// Checks for commands that a replicated state can't run, or can't run atomically.
-    private mutating func admitToReplicas(_ command: RedisCommand) throws(RedisError) {
+    private mutating func checkConsistencyAllows(_ command: RedisCommand) throws(RedisError) {
         guard command.modes.contains(configuration.consistency.mode) else {
             throw RedisError(
                 "\(command.name.uppercased()) is not available under `consistency: "
@@ -294,7 +298,7 @@ extension StateServer {
         }
     }
 
-    private static func runsInTransaction(_ command: RedisCommand) -> Bool {
+    private static func bypassesTransactionQueue(_ command: RedisCommand) -> Bool {
         switch command.name {
         case "exec", "discard", "multi", "watch", "quit", "reset": true
         default: false
@@ -311,16 +315,16 @@ extension StateServer {
             switch command.run {
             case .data(let body): try body(&keyspace)
             case .server(let body): try body(&self)
-            case .container: throw .arity(command.name)
+            case .container: throw .wrongArgumentCount(command.name)
             }
         } catch {
             noteError(error.text)
             statistics.calls[command.number].failed += 1
             keyspace.reply.error(error.text)
         }
-        noteCall(command, since: start)
-        if keyspace.isTracked { track(command) }
-        if keyspace.wait != nil { block() }
+        recordCallStatistics(command, since: start)
+        if keyspace.isTracked { updateTracking(command) }
+        if keyspace.wait != nil { blockCurrentClient() }
     }
 }
 
@@ -331,10 +335,10 @@ extension RedisCommand {
         case .never: return false
         case .always: return true
         case .withWords(let words):
-            return arguments.dropFirst(abs(arity)).contains { words.contains(where: $0.isWord) }
+            return arguments.dropFirst(abs(arity)).contains { words.contains(where: $0.equalsKeyword) }
         case .withLeadingWords(let words, let others):
-            let first = arguments.dropFirst(2).first { !others.contains(where: $0.isWord) }
-            return first.map { words.contains(where: $0.isWord) } ?? false
+            let first = arguments.dropFirst(2).first { !others.contains(where: $0.equalsKeyword) }
+            return first.map { words.contains(where: $0.equalsKeyword) } ?? false
         }
     }
 

@@ -6,7 +6,7 @@ import Primitives
 extension StateServer {
     mutating func saveInBackground() throws(RedisError) {
         let arguments = keyspace.arguments
-        guard arguments.count == 1 || arguments.count == 2 && arguments[1].isWord("schedule") else {
+        guard arguments.count == 1 || arguments.count == 2 && arguments[1].equalsKeyword("schedule") else {
             throw .syntax
         }
         try beginSnapshot()

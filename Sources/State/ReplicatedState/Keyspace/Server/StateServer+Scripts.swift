@@ -8,7 +8,7 @@ package protocol ScriptEngine: AnyObject {
     func validationError(of script: ByteString) -> String?
 
     /// Runs the code of a library, which registers its functions.
-    func load(_ library: ByteString, code: ByteString) -> LibraryLoading
+    func load(_ library: ByteString, code: ByteString) -> LibraryLoadResult
 
     /// Runs a script, and returns the reply to the client, encoded in RESP `version`. `call` runs one command for the script, and
     /// returns its reply in the RESP version that the script has chosen.
@@ -30,7 +30,7 @@ package enum Script {
     case function(ByteString, library: ByteString, code: ByteString)
 }
 
-package enum LibraryLoading {
+package enum LibraryLoadResult {
     /// The library's functions, as three words each: the name, the description prefixed with `=` (empty if none), and the
     /// comma-separated flags.
     case registered([ByteString])
@@ -53,7 +53,7 @@ package struct ScriptCache {
 }
 
 extension StateServer {
-    func engine() throws(RedisError) -> any ScriptEngine {
+    func requireScriptEngine() throws(RedisError) -> any ScriptEngine {
         guard let engine = hooks.scriptEngine else {
             throw RedisError("scripting is not available on this server")
         }
@@ -61,26 +61,26 @@ extension StateServer {
     }
 
     mutating func evaluate(isReadOnly: Bool) throws(RedisError) {
-        let engine = try engine()
+        let engine = try requireScriptEngine()
         let script = keyspace.arguments[1]
         let digest = ScriptCache.digest(script)
         if scripts[digest] == nil {
             _ = try ScriptHeader(script)
             if let problem = engine.validationError(of: script) { throw RedisError(problem) }
-            try keep(script, digest)
+            try cacheScript(script, digest)
         }
         try run(.text(script), ScriptHeader(script), engine, isReadOnly)
     }
 
-    mutating func evaluateKept(isReadOnly: Bool) throws(RedisError) {
-        let engine = try engine()
+    mutating func evaluateCachedScript(isReadOnly: Bool) throws(RedisError) {
+        let engine = try requireScriptEngine()
         guard let script = scripts[keyspace.arguments[1]] else {
             throw RedisError(coded: "NOSCRIPT No matching script. Please use EVAL.")
         }
         try run(.text(script), ScriptHeader(script), engine, isReadOnly)
     }
 
-    private mutating func keep(_ script: ByteString, _ digest: ByteString) throws(RedisError) {
+    private mutating func cacheScript(_ script: ByteString, _ digest: ByteString) throws(RedisError) {
         guard scripts.count < Limits.stateScriptsMaximum else {
             throw RedisError("too many scripts (limit \(Limits.stateScriptsMaximum)): use SCRIPT FLUSH")
         }
@@ -91,17 +91,17 @@ extension StateServer {
         _ script: Script, _ header: ScriptHeader, _ engine: any ScriptEngine, _ isReadOnly: Bool
     ) throws(RedisError) {
         let arguments = keyspace.arguments
-        let count = try keyspace.integer(2)
+        let count = try keyspace.integerArgument(2)
         guard count <= arguments.count - 3 else {
             throw RedisError("Number of keys can't be greater than number of args")
         }
         guard count >= 0 else { throw RedisError("Number of keys can't be negative") }
         let keys = Array(arguments[3..<3 + Int(count)])
         let rest = Array(arguments[(3 + Int(count))...])
-        let scriptRun = try admit(header, isReadOnly)
+        let scriptRun = try checkScriptAllowed(header, isReadOnly)
         let command = keyspace.command
         administration.scriptKeys = keys
-        if isGuarded, let command { show(command, arguments) }
+        if isGuarded, let command { queueMonitorLine(command, arguments) }
         let version = keyspace.reply.version
         let mayWait = keyspace.mayWait
         let database = keyspace.selected
@@ -132,7 +132,9 @@ extension StateServer {
     }
 
     /// Returns the restrictions for a script with this header, or throws if it may not start now.
-    private func admit(_ header: ScriptHeader, _ isReadOnly: Bool) throws(RedisError) -> ScriptRun {
+    private func checkScriptAllowed(_ header: ScriptHeader, _ isReadOnly: Bool) throws(RedisError)
+        -> ScriptRestrictions
+    {
         let isFull = configuration.memoryMaximum > 0 && countedMemory > configuration.memoryMaximum
         let runsWithoutMemory = header.runsWithoutMemory || header.writesNothing
         if !header.isAbsent, !header.writesNothing {
@@ -147,20 +149,20 @@ extension StateServer {
                     "OOM allow-oom flag is not set on the script, can not run it when used memory > 'maxmemory'"
             )
         }
-        return ScriptRun(
+        return ScriptRestrictions(
             isReadOnly: isReadOnly || header.writesNothing, isShortOfMemory: isFull && !runsWithoutMemory,
             changesBefore: keyspace.changes)
     }
 
     /// Runs a command for a script. The reply goes to the script, not to the client.
     private mutating func callFromScript(
-        _ words: ContiguousArray<ByteString>, _ version: UInt8, _ scriptRun: ScriptRun
+        _ words: ContiguousArray<ByteString>, _ version: UInt8, _ scriptRun: ScriptRestrictions
     ) -> [UInt8] {
         guard !words.isEmpty else {
             return Array("-ERR Please specify at least one argument for this redis lib call\r\n".utf8)
         }
         if words[0] == "redis.acl_check_cmd", words.count > 1 {
-            return checkForScript(ContiguousArray(words[1...]))
+            return checkACLForScript(ContiguousArray(words[1...]))
         }
         var kept = RESPWriter()
         kept.version = version
@@ -172,8 +174,8 @@ extension StateServer {
                 throw RedisError("Unknown Redis command called from script")
             }
             let command: RedisCommand
-            do { command = try commandOfCall() } catch {
-                throw table.command(words[0]).map { !$0.allowsCount(words.count) } == true
+            do { command = try lookUpCurrentCommand() } catch {
+                throw table.command(words[0]).map { !$0.acceptsArgumentCount(words.count) } == true
                     ? RedisError("Wrong number of args calling Redis command from script") : error
             }
             if command.flags.contains(.noscript) {
@@ -184,11 +186,11 @@ extension StateServer {
                     "\(command.name.uppercased()) is not available under `consistency: "
                         + "\(configuration.consistency.rawValue)`")
             }
-            if isGuarded { try admitToUser(command) }
-            try admit(command, scriptRun)
+            if isGuarded { try checkUserPermissions(command) }
+            try checkScriptAllowed(command, scriptRun)
             tick = configuration.system.clock()
             call(command)
-            if keyspace.reply.isTooLong { refuseReply(from: 0) }
+            if keyspace.reply.isTooLong { replaceOversizedReply(from: 0) }
         } catch {
             noteRejection(error.text)
             keyspace.reply.error(error.text)
@@ -198,17 +200,19 @@ extension StateServer {
     }
 
     /// Implements `redis.acl_check_cmd`: returns a RESP reply that says whether the script's user may make this call.
-    private func checkForScript(_ words: ContiguousArray<ByteString>) -> [UInt8] {
+    private func checkACLForScript(_ words: ContiguousArray<ByteString>) -> [UInt8] {
         guard let command = table.command(calledBy: words) else {
             return Array("-ERR Invalid command passed to redis.acl_check_cmd()\r\n".utf8)
         }
-        guard command.allowsCount(words.count) else {
+        guard command.acceptsArgumentCount(words.count) else {
             return Array("-ERR Wrong number of args for redis.acl_check_cmd()\r\n".utf8)
         }
         return Array((denial(of: command, words) == nil ? ":1\r\n" : ":0\r\n").utf8)
     }
 
-    private func admit(_ command: RedisCommand, _ scriptRun: ScriptRun) throws(RedisError) {
+    private func checkScriptAllowed(_ command: RedisCommand, _ scriptRun: ScriptRestrictions)
+        throws(RedisError)
+    {
         if scriptRun.isReadOnly, !command.flags.isDisjoint(with: [.write, .mayReplicate]) {
             throw RedisError("Write commands are not allowed from read-only scripts.")
         }
@@ -221,13 +225,13 @@ extension StateServer {
     mutating func loadScript() throws(RedisError) {
         let script = keyspace.arguments[2]
         _ = try ScriptHeader(script)
-        if let problem = try engine().validationError(of: script) { throw RedisError(problem) }
+        if let problem = try requireScriptEngine().validationError(of: script) { throw RedisError(problem) }
         let digest = ScriptCache.digest(script)
-        try keep(script, digest)
+        try cacheScript(script, digest)
         keyspace.reply.bulk(digest)
     }
 
-    mutating func haveScripts() {
+    mutating func replyWhetherScriptsExist() {
         keyspace.reply.array(keyspace.arguments.count - 2)
         for index in 2..<keyspace.arguments.count {
             keyspace.reply.integer(scripts[keyspace.arguments[index]] == nil ? 0 : 1)
@@ -238,7 +242,8 @@ extension StateServer {
         let arguments = keyspace.arguments
         guard
             arguments.count == 2
-                || arguments.count == 3 && (arguments[2].isWord("sync") || arguments[2].isWord("async"))
+                || arguments.count == 3
+                    && (arguments[2].equalsKeyword("sync") || arguments[2].equalsKeyword("async"))
         else { throw RedisError("SCRIPT FLUSH only support SYNC|ASYNC option") }
         scripts.removeAll()
         keyspace.reply.ok()

@@ -14,10 +14,10 @@ extension StateServer {
 
     mutating func setTracking() throws(RedisError) {
         let options = try trackingOptions()
-        if keyspace.arguments[2].isWord("on") {
+        if keyspace.arguments[2].equalsKeyword("on") {
             try checkTracking(options)
             startTracking(options)
-        } else if keyspace.arguments[2].isWord("off") {
+        } else if keyspace.arguments[2].equalsKeyword("off") {
             stopTracking(current)
         } else {
             throw .syntax
@@ -33,7 +33,7 @@ extension StateServer {
         var position = 3
         while position < arguments.count {
             let hasMore = position + 1 < arguments.count
-            if arguments[position].isWord("redirect"), hasMore {
+            if arguments[position].equalsKeyword("redirect"), hasMore {
                 position += 1
                 guard options.redirection == nil else {
                     throw RedisError("A client can only redirect to a single other client")
@@ -43,15 +43,15 @@ extension StateServer {
                     throw RedisError("The client ID you want redirect to does not exist")
                 }
                 options.redirection = ClientID(UInt64(number))
-            } else if arguments[position].isWord("bcast") {
+            } else if arguments[position].equalsKeyword("bcast") {
                 options.isBroadcast = true
-            } else if arguments[position].isWord("optin") {
+            } else if arguments[position].equalsKeyword("optin") {
                 optsIn = true
-            } else if arguments[position].isWord("optout") {
+            } else if arguments[position].equalsKeyword("optout") {
                 optsOut = true
-            } else if arguments[position].isWord("noloop") {
+            } else if arguments[position].equalsKeyword("noloop") {
                 options.skipsOwn = true
-            } else if arguments[position].isWord("prefix"), hasMore {
+            } else if arguments[position].equalsKeyword("prefix"), hasMore {
                 position += 1
                 options.prefixes.append(arguments[position])
             } else {
@@ -128,7 +128,7 @@ extension StateServer {
         keyspace.touched = []
     }
 
-    mutating func trackingRedirection() { keyspace.reply.integer(current.redirectionNumber) }
+    mutating func trackingRedirection() { keyspace.reply.integer(current.redirectClientID) }
 
     mutating func trackingInfo() {
         var flags: [String] = []
@@ -150,7 +150,7 @@ extension StateServer {
         keyspace.reply.set(flags.count)
         for flag in flags { keyspace.reply.bulk(flag) }
         keyspace.reply.bulk("redirect")
-        keyspace.reply.integer(current.redirectionNumber)
+        keyspace.reply.integer(current.redirectClientID)
         keyspace.reply.bulk("prefixes")
         let prefixes = current.tracking?.prefixes ?? []
         keyspace.reply.array(prefixes.count)
@@ -164,8 +164,8 @@ extension StateServer {
                     + "enabled")
         }
         let word = keyspace.arguments[2]
-        guard word.isWord("yes") || word.isWord("no") else { throw .syntax }
-        let isWanted = word.isWord("yes")
+        guard word.equalsKeyword("yes") || word.equalsKeyword("no") else { throw .syntax }
+        let isWanted = word.equalsKeyword("yes")
         guard options.choice == (isWanted ? .optIn : .optOut) else {
             throw RedisError(
                 isWanted
@@ -181,16 +181,16 @@ extension StateServer {
 
     /// Runs after each command, also within transactions and scripts. Queues notices for the keys that it changed, and remembers
     /// the keys that it read.
-    mutating func track(_ command: RedisCommand) {
-        settleTouched(by: current)
-        guard let options = current.tracking, options.remembersReads, command.flags.contains(.readonly),
+    mutating func updateTracking(_ command: RedisCommand) {
+        invalidateChangedKeys(by: current)
+        guard let options = current.tracking, options.tracksReads, command.flags.contains(.readonly),
             command.group != .scripting
         else { return }
         // As in Redis 7.0, any read in a script counts as reading all keys that the script declared.
         for key in keys(of: command) + (keyspace.isInScript ? administration.scriptKeys : []) {
-            tracking.note(current.id, reads: key)
+            tracking.track(current.id, reads: key)
         }
-        trimTracking()
+        evictExcessTrackedKeys()
     }
 
     /// Invalidates, right after the reply, each key that a call forwarded to the Raft leader may have read. The leader doesn't
@@ -198,21 +198,21 @@ extension StateServer {
     mutating func invalidateLeadersReads(_ words: ContiguousArray<ByteString>, of client: StateClient) {
         guard client.tracking?.isBroadcast == false else { return }
         client.tracking?.caching = nil
-        let queued = words[0].isWord("exec") ? client.transaction?.calls.map(\.arguments) : nil
+        let queued = words[0].equalsKeyword("exec") ? client.transaction?.calls.map(\.arguments) : nil
         for words in queued ?? [words] {
             guard let command = table.command(calledBy: words),
                 command.flags.contains(.readonly) || command.group == .scripting
             else { continue }
             keyspace.arguments = words
-            for key in keys(of: command) { tell(client.id, of: key) }
+            for key in keys(of: command) { queueInvalidation(client.id, of: key) }
         }
     }
 
     /// Evicts tracked keys beyond `tracking-table-max-keys`, and invalidates them as if they had changed.
-    mutating func trimTracking() {
-        let most = setting("tracking-table-max-keys")
-        while let key = tracking.overflow(keys: most) {
-            for id in tracking.takeReaders(of: key) { tell(id, of: key) }
+    mutating func evictExcessTrackedKeys() {
+        let most = integerSetting("tracking-table-max-keys")
+        while let key = tracking.keyToEvict(keys: most) {
+            for id in tracking.takeReaders(of: key) { queueInvalidation(id, of: key) }
         }
     }
 
@@ -226,36 +226,42 @@ extension StateServer {
                 arguments[$0]
             }
         }
-        return KeySpec.all(command.specs).flatMap { $0.positions(in: arguments) ?? [] }.map { arguments[$0] }
+        return KeySpec.parseAll(command.specs).flatMap { $0.positions(in: arguments) ?? [] }.map {
+            arguments[$0]
+        }
     }
 
     /// Queues invalidations for the keys changed since the last call.
     ///
     /// - Parameter client: the client whose command changed the keys, or nil if no local client did.
-    private mutating func settleTouched(by client: StateClient?) {
+    private mutating func invalidateChangedKeys(by client: StateClient?) {
         if keyspace.isEmptied {
             keyspace.isEmptied = false
             keyspace.touched = []
-            tracking.forgetReaders()
+            tracking.removeAllReaders()
             invalidations += tracking.clients.map { Invalidation(client: $0) }
         }
         guard !keyspace.touched.isEmpty else { return }
-        var touched: [TouchedKey] = []
+        var touched: [ChangedKey] = []
         swap(&touched, &keyspace.touched)
         for change in touched {
             let author = change.hasExpired ? nil : client
             for id in tracking.takeReaders(of: change.key) where clients[id]?.tracking?.isBroadcast == false {
-                if author?.id != id || author?.tracking?.skipsOwn == false { tell(id, of: change.key) }
+                if author?.id != id || author?.tracking?.skipsOwn == false {
+                    queueInvalidation(id, of: change.key)
+                }
             }
             for id in tracking.listeners(to: change.key) {
-                if author?.id != id || author?.tracking?.skipsOwn == false { tell(id, of: change.key) }
+                if author?.id != id || author?.tracking?.skipsOwn == false {
+                    queueInvalidation(id, of: change.key)
+                }
             }
         }
     }
 
     /// Queues an invalidation of `key` for a client. In broadcasting mode, a command's keys are merged into one message per
     /// prefix, as in Redis.
-    private mutating func tell(_ id: ClientID, of key: ByteString) {
+    private mutating func queueInvalidation(_ id: ClientID, of key: ByteString) {
         if let options = clients[id]?.tracking, options.isBroadcast {
             let prefix = options.prefixes.first { key.starts(with: $0.bytes) } ?? .empty
             if let position = broadcasts[id]?[prefix] {
@@ -269,7 +275,7 @@ extension StateServer {
 
     /// Sends the invalidations that had to wait for a request's reply.
     mutating func finishTracking(_ client: StateClient) {
-        tellTrackers()
+        sendInvalidations()
         // Reset CLIENT CACHING only after the next request has run. Under strong consistency it may still be postponed.
         guard client.tracking?.caching != nil, !client.isInTransaction, isDeciding || client.postponed.isEmpty
         else { return }
@@ -279,8 +285,8 @@ extension StateServer {
 
     /// Sends the pending invalidations. Changes since the last command belong to no local client: they come from expiry, from
     /// serving a blocked client, or from another replica.
-    mutating func tellTrackers() {
-        settleTouched(by: nil)
+    mutating func sendInvalidations() {
+        invalidateChangedKeys(by: nil)
         guard !invalidations.isEmpty else { return }
         var told: [Invalidation] = []
         swap(&told, &invalidations)
@@ -319,7 +325,7 @@ extension StateServer {
 
 extension StateClient {
     /// The value that CLIENT GETREDIR returns: the target's client ID, 0 without redirection, or -1 without tracking.
-    var redirectionNumber: Int {
+    var redirectClientID: Int {
         guard let tracking else { return -1 }
         return Int(tracking.redirection?.number ?? 0)
     }

@@ -21,7 +21,7 @@ extension StateServer {
     }
 
     /// Queues a command inside MULTI until EXEC.
-    mutating func queue(_ command: RedisCommand) {
+    mutating func queueInTransaction(_ command: RedisCommand) {
         let bytes = keyspace.arguments.reduce(64) { $0 + $1.count + 48 }
         let total = (current.transaction?.bytes ?? 0) + bytes
         guard total <= Limits.stateTransactionBytesMaximum else {
@@ -53,7 +53,7 @@ extension StateServer {
         for (command, arguments) in transaction.calls {
             keyspace.arguments = arguments
             do throws(RedisError) {
-                if isGuarded { try admitToUser(command, isInExec: true) }
+                if isGuarded { try checkUserPermissions(command, isInExec: true) }
                 call(command)
             } catch {
                 noteRejection(error.text)
@@ -101,7 +101,7 @@ extension StateServer {
     }
 
     /// Marks the clients whose watched keys have changed.
-    mutating func disturb() {
+    mutating func markWatchersDirty() {
         for id in keyspace.disturbed { clients[id]?.isDisturbed = true }
         keyspace.disturbed.removeAll(keepingCapacity: true)
     }

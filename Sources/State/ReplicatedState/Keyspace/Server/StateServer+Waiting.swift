@@ -4,7 +4,7 @@ import Primitives
 
 extension StateServer {
     /// Blocks the current command's client, at the end of each key's queue.
-    mutating func block() {
+    mutating func blockCurrentClient() {
         guard let wait = keyspace.wait else { return }
         keyspace.wait = nil
         let client = current
@@ -27,16 +27,16 @@ extension StateServer {
     /// Removes a client from the queues that it waits in.
     mutating func unblock(_ client: StateClient) {
         guard let blocked = client.blocked else { return }
-        leaveLines(client)
+        removeFromWaitQueues(client)
         if case .ask = blocked.wait.purpose {
             // Drop the forwarded request, because it was answered without the leader, for example by a timeout.
             if !client.postponed.isEmpty { client.postponed.removeFirst() }
             client.waitDeadline = nil
         }
-        if client.isClosing { woken.append(client.id) } else { goOn(client) }
+        if client.isClosing { woken.append(client.id) } else { continuePostponedCalls(client) }
     }
 
-    mutating func leaveLines(_ client: StateClient) {
+    mutating func removeFromWaitQueues(_ client: StateClient) {
         guard let blocked = client.blocked else { return }
         client.blocked = nil
         timeouts.remove(client.id)
@@ -52,16 +52,16 @@ extension StateServer {
     }
 
     /// Handles a blocked client's timeout.
-    mutating func giveUp(_ client: StateClient) {
+    mutating func timeOutBlockedClient(_ client: StateClient) {
         guard client.blocked != nil else { return }
-        enter(client)
+        setCurrentClient(client)
         keyspace.reply.nullArray()
         unblock(client)
     }
 
     /// Serves blocked clients, the longest waiting first. Keys that one of them makes ready (BLMOVE) are served in the next
     /// round.
-    mutating func serveReady() {
+    mutating func serveBlockedClients() {
         let origin = current
         while !keyspace.ready.isEmpty {
             let ready = keyspace.ready
@@ -75,19 +75,19 @@ extension StateServer {
                     if case .ask(let kind, let group) = blocked.wait.purpose {
                         guard
                             asked[group, default: 0]
-                                < supply(
+                                < servableClientCount(
                                     of: key, in: database, kind, group, atMost: asked[group, default: 0] + 1)
                         else { continue }
                         asked[group, default: 0] += 1
-                        askAgain(client)
+                        retryBlockedRequest(client)
                         continue
                     }
-                    enter(client)
+                    setCurrentClient(client)
                     client.seen = max(client.seen, position)
                     keyspace.selected = database
                     let start = keyspace.reply.bytes.count
-                    let isServed = keyspace.serve(blocked.wait.purpose, from: key)
-                    if keyspace.reply.isTooLong { refuseReply(from: start) }
+                    let isServed = keyspace.serveBlockedCommand(blocked.wait.purpose, from: key)
+                    if keyspace.reply.isTooLong { replaceOversizedReply(from: start) }
                     if isServed, keyspace.reply.bytes[start...].first == UInt8(ascii: "-") {
                         noteError(ByteString(Array(keyspace.reply.bytes[(start + 1)...])))
                         if let command = client.lastCommand { statistics.calls[command.number].failed += 1 }
@@ -97,7 +97,7 @@ extension StateServer {
                 }
             }
         }
-        disturb()
-        enter(origin)
+        markWatchersDirty()
+        setCurrentClient(origin)
     }
 }

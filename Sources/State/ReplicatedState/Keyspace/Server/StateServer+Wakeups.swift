@@ -8,93 +8,100 @@
 
 import Primitives
 
-struct Wakeups {
-    struct Woken {
+struct BlockedClientWakeups {
+    struct WokenClient {
         let database: Int
         let keys: [ByteString]
         /// The consumer group of XREADGROUP.
         let group: ByteString?
     }
 
-    struct Held {
+    struct HeldAnswer {
         let client: ClientID
-        let answer: GroupAnswer
+        let answer: ForwardedCallsReply
         var waiters: [ClientID]
         /// The remaining number of BLMOVE hops for which the reply also waits for the next blocked client.
         var moves = 16
     }
 
     /// The woken clients whose repeated request is in flight, and the keys that they waited for. Never iterated in dictionary order.
-    var woken: [ClientID: Woken] = [:]
-    var held: [Held] = []
+    var woken: [ClientID: WokenClient] = [:]
+    var held: [HeldAnswer] = []
 }
 
 extension StateServer {
     /// Returns how many clients blocked on `key` for this type or consumer group could be served now.
-    func supply(
+    func servableClientCount(
         of key: ByteString, in database: Int, _ kind: Value.Kind, _ group: ByteString?, atMost most: Int = 1
     ) -> Int {
         let value = keyspace.databases[database].items[key]?.value
-        guard let group else { return value?.kind == kind ? value?.elements ?? 0 : 0 }
+        guard let group else { return value?.kind == kind ? value?.servableElementCount ?? 0 : 0 }
         // If the stream or group was deleted, wake all blocked clients so that they get the error.
         guard case .stream(let stream)? = value, let found = stream.group(group) else { return .max }
-        return stream.due(for: found, atMost: most).count
+        return stream.undeliveredIndices(for: found, atMost: most).count
     }
 
     /// Sends a blocked client's request to the leader again, because the awaited element exists or recently existed.
-    mutating func askAgain(_ client: StateClient) {
+    mutating func retryBlockedRequest(_ client: StateClient) {
         guard let blocked = client.blocked, case .ask(_, let group) = blocked.wait.purpose else { return }
-        wakeups.woken[client.id] = Wakeups.Woken(
+        wakeups.woken[client.id] = BlockedClientWakeups.WokenClient(
             database: blocked.database, keys: blocked.wait.keys, group: group)
-        leaveLines(client)
-        list(client)
+        removeFromWaitQueues(client)
+        enqueueForRaft(client)
     }
 
     /// Delivers the leader's answer, which must be committed and applied locally. The answer is held while clients that it woke
     /// are being served.
-    package mutating func answer(_ id: ClientID, _ answer: GroupAnswer, now: Now) {
+    package mutating func handleLeaderAnswer(_ id: ClientID, _ answer: ForwardedCallsReply, now: Now) {
         setTime(now)
         if wakeups.woken.isEmpty {
             deliver(answer, to: id)
         } else if let woken = wakeups.woken[id] {
-            answerWoken(id, woken, answer)
+            answerWokenClient(id, woken, answer)
         } else {
-            let waiters = wokenClients(for: sentWords(of: id))
+            let waiters = wokenClients(for: inFlightArguments(of: id))
             guard waiters.isEmpty else {
-                return wakeups.held.append(Wakeups.Held(client: id, answer: answer, waiters: waiters))
+                return wakeups.held.append(
+                    BlockedClientWakeups.HeldAnswer(client: id, answer: answer, waiters: waiters))
             }
             deliver(answer, to: id)
         }
-        finish()
+        processWokenClients()
     }
 
-    private mutating func answerWoken(_ id: ClientID, _ woken: Wakeups.Woken, _ given: GroupAnswer) {
+    private mutating func answerWokenClient(
+        _ id: ClientID, _ woken: BlockedClientWakeups.WokenClient, _ given: ForwardedCallsReply
+    ) {
         var answer = given
         if let group = woken.group, answer.replies.first?.first == UInt8(ascii: "-") {
             for key in woken.keys {
-                guard let loss = keyspace.loss(of: group, key, in: woken.database) else { continue }
+                guard let loss = keyspace.missingGroupError(of: group, key, in: woken.database) else {
+                    continue
+                }
                 answer.replies[0] = [UInt8(ascii: "-")] + loss.text.bytes + [13, 10]
             }
         }
-        let words = sentWords(of: id)
+        let words = inFlightArguments(of: id)
         let moves =
             answer.waiting == nil && words.count > 2
-            && (words[0].isWord("blmove") || words[0].isWord("brpoplpush"))
+            && (words[0].equalsKeyword("blmove") || words[0].equalsKeyword("brpoplpush"))
         wakeups.woken[id] = nil
         deliver(answer, to: id)
-        pass(woken, of: id, to: moves ? wokenClients(for: [words[2]]) : [])
+        completeWakeup(woken, of: id, to: moves ? wokenClients(for: [words[2]]) : [])
     }
 
     /// Cancels a client's wakeup, because it has disconnected or its request didn't go to the leader.
-    mutating func forgetWakeup(of id: ClientID) {
-        if let woken = wakeups.woken.removeValue(forKey: id) { pass(woken, of: id, to: []) }
+    mutating func cancelWakeup(of id: ClientID) {
+        if let woken = wakeups.woken.removeValue(forKey: id) { completeWakeup(woken, of: id, to: []) }
     }
 
     /// Offers the elements that a woken client didn't consume to the next blocked clients, and releases the answers held for it.
-    private mutating func pass(_ woken: Wakeups.Woken, of id: ClientID, to next: [ClientID]) {
+    private mutating func completeWakeup(
+        _ woken: BlockedClientWakeups.WokenClient, of id: ClientID, to next: [ClientID]
+    ) {
         for key in woken.keys { keyspace.ready.append((woken.database, key)) }
-        serveReady()
-        var free: [Wakeups.Held] = []
+        serveBlockedClients()
+        var free: [BlockedClientWakeups.HeldAnswer] = []
         wakeups.held = wakeups.held.compactMap { held in
             guard held.waiters.contains(id) else { return held }
             var held = held
@@ -109,7 +116,7 @@ extension StateServer {
     }
 
     /// Returns all arguments of the client's in-flight requests.
-    private func sentWords(of id: ClientID) -> [ByteString] {
+    private func inFlightArguments(of id: ClientID) -> [ByteString] {
         guard let client = clients[id], case .sent(let count) = client.asking else { return [] }
         return client.postponed.prefix(count).flatMap(\.words)
             + (client.transaction?.calls.flatMap(\.arguments) ?? [])

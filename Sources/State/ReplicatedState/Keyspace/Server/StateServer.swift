@@ -62,7 +62,7 @@ package struct StateServer {
     var unreadInput = 0
     /// Connections whose requests wait for the next event loop turn, or until `isHeld` is cleared.
     var waiting: [ClientID] = []
-    var background = ServerBackground()
+    var background = ServerJobState()
     /// The replica's memory use as of the last turn: metadata of keys, and changes queued for the disk and other replicas.
     var replicationBytes = 0
     var queuedBytes = 0
@@ -72,17 +72,17 @@ package struct StateServer {
     let isShared: Bool
     /// Whether requests are being run directly, instead of being postponed for the Raft group.
     var isDeciding = false
-    /// Clients whose postponed requests are ready for `takeAskings` to collect.
+    /// Clients whose postponed requests are ready for `takeRaftRequests` to collect.
     var askers: [ClientID] = []
     /// The pseudo-client under which the leader runs forwarded requests, and the condition that its last command blocked on.
     let guest: StateClient
-    var guestWait: Wait?
-    var wakeups = Wakeups()
+    var guestWait: BlockingCondition?
+    var wakeups = BlockedClientWakeups()
     /// The index of the last Raft entry applied to the keyspace, and of the last committed entry.
     package var position: UInt64 = 0
     package var committed: UInt64 = .max
 
-    let administration = Administration()
+    let administration = AdministrativeState()
     /// Whether commands need extra checks, because there are ACL users, monitors or a pause.
     var isGuarded = false
     /// The clock reading at the end of the last command, and the duration in nanoseconds from which a command is passed to
@@ -134,7 +134,7 @@ package struct StateServer {
             expiresActively = false
         }
         setTime(now)
-        settleGuards()
+        updateCommandGuards()
     }
 
     // MARK: Connections
@@ -150,7 +150,7 @@ package struct StateServer {
         statistics.connections += 1
         let client = StateClient(
             id: ClientID(lastID), address: address, localAddress: localAddress, now: now,
-            isAuthenticated: isOpen)
+            isAuthenticated: allowsUnauthenticatedAccess)
         clients[client.id] = client
         return client.id
     }
@@ -163,11 +163,11 @@ package struct StateServer {
         client.lastUse = now
         client.parser.append(bytes)
         client.isHungry = false
-        work(client)
-        finish()
+        processRequests(client)
+        processWokenClients()
     }
 
-    /// Returns whether to read from this connection. The method is `mutating` only to avoid copying the server; see `work`.
+    /// Returns whether to read from this connection. The method is `mutating` only to avoid copying the server; see `processRequests`.
     package mutating func wantsInput(_ id: ClientID) -> Bool {
         guard let client = clients[id] else { return false }
         if client.isClosing { return false }
@@ -180,8 +180,8 @@ package struct StateServer {
     /// Handles a connection that has closed.
     package mutating func close(_ id: ClientID, now: Now) {
         setTime(now)
-        if let client = clients[id] { forget(client) }
-        finish()
+        if let client = clients[id] { handleDisconnect(client) }
+        processWokenClients()
     }
 
     // MARK: Timers
@@ -205,22 +205,22 @@ package struct StateServer {
     /// Runs due timers and unfinished work.
     package mutating func advance(to now: Now) {
         setTime(now)
-        if !keyspace.catalog.changed.isEmpty { readCatalog() }
-        if let alarm, alarm <= now.monotonic { ring() }
+        if !keyspace.catalog.changed.isEmpty { reloadChangedCatalog() }
+        if let alarm, alarm <= now.monotonic { handleAlarm() }
         while let id = timeouts.popDue(at: now.monotonic) {
-            if let client = clients[id] { giveUp(client) }
+            if let client = clients[id] { timeOutBlockedClient(client) }
         }
         if !isTurnFull, !waiting.isEmpty {
             for id in waiting { clients[id]?.isWaiting = false }
             woken += waiting
             waiting.removeAll(keepingCapacity: true)
         }
-        if expiresActively { _ = keyspace.expireDue(atMost: Limits.stateExpiriesAtOnce) }
-        if !keyspace.ready.isEmpty { serveReady() }
-        for id in wakeups.woken.keys.sorted() where clients[id] == nil { forgetWakeup(of: id) }
+        if expiresActively { _ = keyspace.removeExpiredKeys(atMost: Limits.stateExpiriesAtOnce) }
+        if !keyspace.ready.isEmpty { serveBlockedClients() }
+        for id in wakeups.woken.keys.sorted() where clients[id] == nil { cancelWakeup(of: id) }
         publishEvents()
-        for number in keyspace.databases.indices { keyspace.databases[number].items.step(100) }
-        finish()
+        for number in keyspace.databases.indices { keyspace.databases[number].items.rehashStep(100) }
+        processWokenClients()
     }
 
     mutating func setTime(_ now: Now) {
@@ -245,7 +245,7 @@ package struct StateServer {
                 listed.append(id)
                 continue
             }
-            if let piece = nextPiece(for: client) {
+            if let piece = nextOutputPiece(for: client) {
                 statistics.outputBytes += piece.count
                 piece.withUnsafeBytes { visit(id, $0, false) }
                 listed.append(id)
@@ -256,7 +256,7 @@ package struct StateServer {
             let hadMore = client.output.count >= Limits.stateUnreadReplyBytesMaximum
             client.output.withUnsafeBytes { visit(id, $0, client.isClosing) }
             client.output.removeAll(keepingCapacity: client.output.capacity <= 1 << 16)
-            if client.isClosing { remove(client) } else if hadMore { woken.append(id) }
+            if client.isClosing { removeClient(client) } else if hadMore { woken.append(id) }
         }
     }
 
@@ -300,11 +300,11 @@ package struct StateServer {
     package mutating func apply(_ mutations: [Mutation], now: Now) {
         setTime(now)
         keyspace.apply(mutations)
-        if !keyspace.catalog.changed.isEmpty { readCatalog() }
-        disturb()
-        serveReady()
+        if !keyspace.catalog.changed.isEmpty { reloadChangedCatalog() }
+        markWatchersDirty()
+        serveBlockedClients()
         publishEvents()
-        finish()
+        processWokenClients()
     }
 }
 

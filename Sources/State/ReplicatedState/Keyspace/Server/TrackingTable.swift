@@ -12,7 +12,7 @@ import Primitives
 
 /// A client's CLIENT TRACKING options.
 struct TrackingOptions {
-    enum Choice {
+    enum TrackingMode {
         /// Every key that the client reads is tracked.
         case everything
         /// Reads are tracked only after CLIENT CACHING YES.
@@ -21,7 +21,7 @@ struct TrackingOptions {
         case optOut
     }
 
-    var choice = Choice.everything
+    var choice = TrackingMode.everything
     var isBroadcast = false
     /// Whether the client isn't notified of its own changes (NOLOOP).
     var skipsOwn = false
@@ -36,7 +36,7 @@ struct TrackingOptions {
     /// Whether the current command has just set `caching`.
     var isCachingNew = false
 
-    var remembersReads: Bool {
+    var tracksReads: Bool {
         switch choice {
         case .everything: !isBroadcast
         case .optIn: caching == true
@@ -89,12 +89,12 @@ struct TrackingTable {
                 prefixes.set(prefix, rest)
             }
         }
-        if clients.isEmpty { forgetReaders() }
+        if clients.isEmpty { removeAllReaders() }
     }
 
     // MARK: Keys
 
-    mutating func note(_ client: ClientID, reads key: ByteString) {
+    mutating func track(_ client: ClientID, reads key: ByteString) {
         guard let index = readers.index(of: key) else {
             readers.insert(key, [client])
             itemCount += 1
@@ -113,7 +113,7 @@ struct TrackingTable {
         return clients
     }
 
-    mutating func forgetReaders() {
+    mutating func removeAllReaders() {
         readers.removeAll()
         itemCount = 0
     }
@@ -128,7 +128,7 @@ struct TrackingTable {
     }
 
     /// Returns a key to evict, chosen round-robin, or nil if the table is within its limits.
-    mutating func overflow(keys most: Int) -> ByteString? {
+    mutating func keyToEvict(keys most: Int) -> ByteString? {
         let bytes = readers.keyBytes + readers.count * Limits.trackedKeyBytes + itemCount * 8
         guard most > 0 && readers.count > most || bytes > bytesMaximum, !readers.isEmpty else {
             return nil
@@ -152,7 +152,7 @@ extension [ClientID] {
 }
 
 /// A key that changed while client tracking was enabled.
-struct TouchedKey {
+struct ChangedKey {
     let key: ByteString
     /// Whether the key expired, in which case no client caused the change.
     var hasExpired = false
@@ -160,12 +160,12 @@ struct TouchedKey {
 
 extension Keyspace {
     /// Records a changed key for tracking clients. If too many keys have changed, all keys are invalidated instead.
-    mutating func touch(_ key: ByteString) {
+    mutating func recordChangedKey(_ key: ByteString) {
         if isEmptied || touched.last?.key == key { return }
         guard touched.count < Limits.touchedKeysMaximum else {
             isEmptied = true
             return
         }
-        touched.append(TouchedKey(key: key))
+        touched.append(ChangedKey(key: key))
     }
 }

@@ -10,7 +10,7 @@ package struct WaitingClients {
     package static let refusal = "BUSY a script is running and will finish within seconds: retry the request"
 
     /// Returns whether the client is idle: it has no outstanding requests or replies, and isn't in a transaction.
-    package func isQuiet(_ id: ClientID) -> Bool {
+    package func isIdle(_ id: ClientID) -> Bool {
         guard id != current, let client = clients[id] else { return false }
         return client.isHungry && client.parser.isBetweenRequests && client.postponed.isEmpty
             && !client.isListed
@@ -21,7 +21,7 @@ package struct WaitingClients {
     /// Returns the number and total size of the leading requests in an idle client's input that can be answered BUSY.
     ///
     /// A transaction is rejected entirely or not at all, because after a rejected MULTI its commands would run outside of it.
-    package static func refusable(in input: UnsafeRawBufferPointer) -> (requests: Int, bytes: Int) {
+    package static func rejectableRequests(in input: UnsafeRawBufferPointer) -> (requests: Int, bytes: Int) {
         var parser = RequestParser()
         parser.append(input)
         var found: (requests: Int, bytes: Int) = (0, 0)
@@ -29,10 +29,10 @@ package struct WaitingClients {
         while count < Limits.busyRepliesMaximum, parser.next() == .request {
             let words: ContiguousArray<ByteString> = parser.arguments
             // Stop here, because `POST` and `Host:` must close the connection, and CLIENT REPLY changes which replies are expected.
-            if words[0].isWord("post") || words[0].isWord("host:") { break }
-            if words[0].isWord("client"), words.count > 1, words[1].isWord("reply") { break }
-            if words[0].isWord("multi") { isInTransaction = true }
-            if words[0].isWord("exec") || words[0].isWord("discard") { isInTransaction = false }
+            if words[0].equalsKeyword("post") || words[0].equalsKeyword("host:") { break }
+            if words[0].equalsKeyword("client"), words.count > 1, words[1].equalsKeyword("reply") { break }
+            if words[0].equalsKeyword("multi") { isInTransaction = true }
+            if words[0].equalsKeyword("exec") || words[0].equalsKeyword("discard") { isInTransaction = false }
             count += 1
             if !isInTransaction { found = (count, input.count - parser.pendingBytes) }
         }

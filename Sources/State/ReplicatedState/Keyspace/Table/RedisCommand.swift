@@ -17,8 +17,8 @@ final class RedisCommand: Sendable {
     let tips: String
     let summary: String
     let conditional: Condition
-    let modes: Modes
-    let run: Body
+    let modes: ConsistencyModes
+    let run: Implementation
     let subcommands: [RedisCommand]
     /// The command's index in `CommandTable.numbered`. The table sets it once, before it is ever read.
     nonisolated(unsafe) var number = 0
@@ -26,7 +26,8 @@ final class RedisCommand: Sendable {
     init(
         _ name: String, _ arity: Int, _ group: Group, _ since: String, _ flags: Flags,
         keys: (Int, Int, Int) = (0, 0, 0), specs: String = "", acl: String = "", tips: String = "",
-        conditional: Condition = .never, modes: Modes = .all, _ summary: String, _ run: Body,
+        conditional: Condition = .never, modes: ConsistencyModes = .all, _ summary: String,
+        _ run: Implementation,
         _ subcommands: [RedisCommand] = []
     ) {
         self.name = name
@@ -54,7 +55,7 @@ final class RedisCommand: Sendable {
         case mesh
     }
 
-    enum Body: Sendable {
+    enum Implementation: Sendable {
         /// An implementation that needs only the keyspace.
         case data(@Sendable (inout Keyspace) throws(RedisError) -> Void)
         /// An implementation that needs the server, for example its connections.
@@ -74,13 +75,13 @@ final class RedisCommand: Sendable {
         case withLeadingWords([StaticString], among: [StaticString])
     }
 
-    struct Modes: OptionSet, Sendable {
+    struct ConsistencyModes: OptionSet, Sendable {
         let rawValue: UInt8
         /// A single replica without peers.
-        static let none = Modes(rawValue: 1)
-        static let eventual = Modes(rawValue: 2)
-        static let strong = Modes(rawValue: 4)
-        static let all: Modes = [.none, .eventual, .strong]
+        static let none = ConsistencyModes(rawValue: 1)
+        static let eventual = ConsistencyModes(rawValue: 2)
+        static let strong = ConsistencyModes(rawValue: 4)
+        static let all: ConsistencyModes = [.none, .eventual, .strong]
     }
 
     struct Flags: OptionSet, Sendable {
@@ -124,7 +125,7 @@ final class RedisCommand: Sendable {
         ]
     }
 
-    func allowsCount(_ count: Int) -> Bool { arity >= 0 ? count == arity : count >= -arity }
+    func acceptsArgumentCount(_ count: Int) -> Bool { arity >= 0 ? count == arity : count >= -arity }
 }
 
 /// A specification of where a command's keys are. `begin` is an index (`@2`) or a keyword with a start index (`@WORD:1`). `find`
@@ -134,7 +135,7 @@ struct KeySpec {
     var begin: Substring = ""
     var find: Substring = ""
 
-    static func all(_ text: String) -> [KeySpec] {
+    static func parseAll(_ text: String) -> [KeySpec] {
         text.split(separator: "|").map { part in
             var spec = KeySpec()
             for word in part.split(separator: " ") {
@@ -152,7 +153,7 @@ struct KeySpec {
 
     /// Returns the indices of the keys in a call, or nil if the arguments don't fit this specification.
     func positions(in arguments: ContiguousArray<ByteString>) -> [Int]? {
-        guard let begin = beginning(arguments) else { return [] }
+        guard let begin = searchStartIndex(arguments) else { return [] }
         let isCounted = find.first == "#"
         let numbers = (isCounted ? find.dropFirst() : find).split(separator: ":").compactMap { Int($0) }
         guard numbers.count == 3, begin < arguments.count else { return nil }
@@ -178,7 +179,7 @@ struct KeySpec {
         return last < first ? [] : Array(stride(from: first, through: last, by: step))
     }
 
-    private func beginning(_ arguments: ContiguousArray<ByteString>) -> Int? {
+    private func searchStartIndex(_ arguments: ContiguousArray<ByteString>) -> Int? {
         if let index = Int(begin) { return index }
         let parts = begin.split(separator: ":")
         guard parts.count == 2, let start = Int(parts[1]) else { return nil }

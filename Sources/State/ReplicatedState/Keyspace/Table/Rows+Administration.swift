@@ -54,7 +54,7 @@ extension CommandTable {
                 s throws(RedisError) in s.listUsers(withRules: true)
             },
             .admin("acl|load", 2, "6.0.0", [.noscript], "Returns an error: there is no ACL file") {
-                s throws(RedisError) in try s.refuseUserFile()
+                s throws(RedisError) in try s.rejectACLFileCommand()
             },
             .admin(
                 "acl|log", -2, "6.0.0", [.noscript], "List the commands and logins that this replica denied"
@@ -62,7 +62,7 @@ extension CommandTable {
                 s throws(RedisError) in try s.listDenials()
             },
             .admin("acl|save", 2, "6.0.0", [.noscript], "Returns an error: users are saved immediately") {
-                s throws(RedisError) in try s.refuseUserFile()
+                s throws(RedisError) in try s.rejectACLFileCommand()
             },
             .admin("acl|setuser", -3, "6.0.0", [.noscript, .writesCatalog], "Create or modify a user") {
                 s throws(RedisError) in try s.setUser()

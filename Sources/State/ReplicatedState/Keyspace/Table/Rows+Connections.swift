@@ -58,7 +58,7 @@ extension CommandTable {
                 RedisCommand(
                     "client|reply", 3, .connection, "3.2.0", [.noscript, .loading, .stale],
                     acl: "slow connection", "Instruct the server whether to reply to commands",
-                    .server { s throws(RedisError) in try s.setClientReplies() }),
+                    .server { s throws(RedisError) in try s.setClientReplyMode() }),
                 RedisCommand(
                     "client|setinfo", 4, .connection, "7.2.0", [.noscript, .loading, .stale],
                     acl: "slow connection",
@@ -103,7 +103,8 @@ extension CommandTable {
             acl: "fast connection", "Close the connection", .server { s throws(RedisError) in s.quit() }),
         RedisCommand(
             "reset", 1, .connection, "6.2.0", [.noscript, .loading, .stale, .fast, .noAuth, .allowBusy],
-            acl: "fast connection", "Reset the connection", .server { s throws(RedisError) in s.reset() }),
+            acl: "fast connection", "Reset the connection",
+            .server { s throws(RedisError) in s.resetConnection() }),
         RedisCommand(
             "select", 2, .connection, "1.0.0", [.loading, .stale, .fast], acl: "fast connection",
             "Change the selected database for the current connection",

@@ -9,7 +9,7 @@ extension CommandTable {
         RedisCommand(
             "hexists", 3, .hash, "2.0.0", [.readonly, .fast], keys: (1, 1, 1), specs: "RO @1 0:1:0",
             acl: "read hash fast", "Determine if a hash field exists",
-            .data { k throws(RedisError) in try k.hasField() }),
+            .data { k throws(RedisError) in try k.replyWhetherFieldExists() }),
         RedisCommand(
             "hget", 3, .hash, "2.0.0", [.readonly, .fast], keys: (1, 1, 1), specs: "RO access @1 0:1:0",
             acl: "read hash fast", "Get the value of a hash field",
@@ -18,21 +18,21 @@ extension CommandTable {
             "hgetall", 2, .hash, "2.0.0", [.readonly], keys: (1, 1, 1), specs: "RO access @1 0:1:0",
             acl: "read hash slow", tips: "nondeterministic_output_order",
             "Get all the fields and values in a hash",
-            .data { k throws(RedisError) in try k.allFields(names: true, values: true) }),
+            .data { k throws(RedisError) in try k.replyWithAllFields(names: true, values: true) }),
         RedisCommand(
             "hincrby", 4, .hash, "2.0.0", [.write, .denyoom, .fast], keys: (1, 1, 1),
             specs: "RW access update @1 0:1:0", acl: "write hash fast",
             "Increment the integer value of a hash field by the given number",
-            .data { k throws(RedisError) in try k.increaseField() }),
+            .data { k throws(RedisError) in try k.incrementField() }),
         RedisCommand(
             "hincrbyfloat", 4, .hash, "2.6.0", [.write, .denyoom, .fast], keys: (1, 1, 1),
             specs: "RW access update @1 0:1:0", acl: "write hash fast",
             "Increment the float value of a hash field by the given amount",
-            .data { k throws(RedisError) in try k.increaseFieldByFloat() }),
+            .data { k throws(RedisError) in try k.incrementFieldByFloat() }),
         RedisCommand(
             "hkeys", 2, .hash, "2.0.0", [.readonly], keys: (1, 1, 1), specs: "RO access @1 0:1:0",
             acl: "read hash slow", tips: "nondeterministic_output_order", "Get all the fields in a hash",
-            .data { k throws(RedisError) in try k.allFields(names: true, values: false) }),
+            .data { k throws(RedisError) in try k.replyWithAllFields(names: true, values: false) }),
         RedisCommand(
             "hlen", 2, .hash, "2.0.0", [.readonly, .fast], keys: (1, 1, 1), specs: "RO @1 0:1:0",
             acl: "read hash fast", "Get the number of fields in a hash",
@@ -50,7 +50,7 @@ extension CommandTable {
             "hrandfield", -2, .hash, "6.2.0", [.readonly], keys: (1, 1, 1), specs: "RO access @1 0:1:0",
             acl: "read hash slow", tips: "nondeterministic_output",
             "Get one or multiple random fields from a hash",
-            .data { k throws(RedisError) in try k.anyFields() }),
+            .data { k throws(RedisError) in try k.replyWithRandomFields() }),
         RedisCommand(
             "hscan", -3, .hash, "2.8.0", [.readonly], keys: (1, 1, 1), specs: "RO access @1 0:1:0",
             acl: "read hash slow", tips: "nondeterministic_output",
@@ -64,7 +64,7 @@ extension CommandTable {
             "hsetnx", 4, .hash, "2.0.0", [.write, .denyoom, .fast], keys: (1, 1, 1),
             specs: "RW insert @1 0:1:0", acl: "write hash fast", conditional: .always,
             "Set the value of a hash field, only if the field does not exist",
-            .data { k throws(RedisError) in try k.setNewField() }),
+            .data { k throws(RedisError) in try k.setFieldIfAbsent() }),
         RedisCommand(
             "hstrlen", 3, .hash, "3.2.0", [.readonly, .fast], keys: (1, 1, 1), specs: "RO @1 0:1:0",
             acl: "read hash fast", "Get the length of the value of a hash field",
@@ -72,6 +72,6 @@ extension CommandTable {
         RedisCommand(
             "hvals", 2, .hash, "2.0.0", [.readonly], keys: (1, 1, 1), specs: "RO access @1 0:1:0",
             acl: "read hash slow", tips: "nondeterministic_output_order", "Get all the values in a hash",
-            .data { k throws(RedisError) in try k.allFields(names: false, values: true) }),
+            .data { k throws(RedisError) in try k.replyWithAllFields(names: false, values: true) }),
     ]
 }

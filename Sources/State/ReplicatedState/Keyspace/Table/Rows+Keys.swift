@@ -18,7 +18,7 @@ extension CommandTable {
         RedisCommand(
             "exists", -2, .generic, "1.0.0", [.readonly, .fast], keys: (1, -1, 1), specs: "RO @1 -1:1:0",
             acl: "keyspace read fast", tips: "request_policy:multi_shard response_policy:agg_sum",
-            "Determine if a key exists", .data { k throws(RedisError) in k.countExisting() }),
+            "Determine if a key exists", .data { k throws(RedisError) in k.countExistingKeys() }),
         RedisCommand(
             "expire", -3, .generic, "1.0.0", [.write, .fast], keys: (1, 1, 1), specs: "RW update @1 0:1:0",
             acl: "keyspace write fast", conditional: .withWords(["nx", "xx", "gt", "lt"]),
@@ -38,7 +38,8 @@ extension CommandTable {
         RedisCommand(
             "keys", 2, .generic, "1.0.0", [.readonly], acl: "keyspace read slow dangerous",
             tips: "request_policy:all_shards nondeterministic_output_order",
-            "Find all keys matching the given pattern", .data { k throws(RedisError) in k.keys() }),
+            "Find all keys matching the given pattern",
+            .data { k throws(RedisError) in k.replyWithMatchingKeys() }),
         RedisCommand(
             "move", 3, .generic, "1.0.0", [.write, .fast], keys: (1, 1, 1),
             specs: "RW access update @1 0:1:0", acl: "keyspace write fast", conditional: .always,
@@ -51,12 +52,12 @@ extension CommandTable {
                     "object|encoding", 3, .generic, "2.2.3", [.readonly], keys: (2, 2, 1),
                     specs: "RO @2 0:1:0", acl: "keyspace read slow", tips: "nondeterministic_output",
                     "Inspect the internal encoding of a Redis object",
-                    .data { k throws(RedisError) in try k.object() }),
+                    .data { k throws(RedisError) in try k.runObjectCommand() }),
                 RedisCommand(
                     "object|freq", 3, .generic, "4.0.0", [.readonly], keys: (2, 2, 1), specs: "RO @2 0:1:0",
                     acl: "keyspace read slow", tips: "nondeterministic_output",
                     "Get the logarithmic access frequency counter of a Redis object",
-                    .data { k throws(RedisError) in try k.object() }),
+                    .data { k throws(RedisError) in try k.runObjectCommand() }),
                 RedisCommand(
                     "object|help", 2, .generic, "6.2.0", [.loading, .stale], acl: "keyspace slow",
                     "Show helpful text about the different subcommands",
@@ -65,12 +66,12 @@ extension CommandTable {
                     "object|idletime", 3, .generic, "2.2.3", [.readonly], keys: (2, 2, 1),
                     specs: "RO @2 0:1:0", acl: "keyspace read slow", tips: "nondeterministic_output",
                     "Get the time since a Redis object was last accessed",
-                    .data { k throws(RedisError) in try k.object() }),
+                    .data { k throws(RedisError) in try k.runObjectCommand() }),
                 RedisCommand(
                     "object|refcount", 3, .generic, "2.2.3", [.readonly], keys: (2, 2, 1),
                     specs: "RO @2 0:1:0", acl: "keyspace read slow", tips: "nondeterministic_output",
                     "Get the number of references to the value of the key",
-                    .data { k throws(RedisError) in try k.object() }),
+                    .data { k throws(RedisError) in try k.runObjectCommand() }),
             ]),
         RedisCommand(
             "persist", 2, .generic, "2.2.0", [.write, .fast], keys: (1, 1, 1), specs: "RW update @1 0:1:0",
@@ -100,7 +101,7 @@ extension CommandTable {
         RedisCommand(
             "randomkey", 1, .generic, "1.0.0", [.readonly], acl: "keyspace read slow",
             tips: "request_policy:all_shards nondeterministic_output",
-            "Return a random key from the keyspace", .data { k throws(RedisError) in k.anyKey() }),
+            "Return a random key from the keyspace", .data { k throws(RedisError) in k.replyWithRandomKey() }),
         RedisCommand(
             "rename", 3, .generic, "1.0.0", [.write], keys: (1, 2, 1),
             specs: "RW access delete @1 0:1:0 | OW update @2 0:1:0", acl: "keyspace write slow",
@@ -142,7 +143,7 @@ extension CommandTable {
         RedisCommand(
             "type", 2, .generic, "1.0.0", [.readonly, .fast], keys: (1, 1, 1), specs: "RO @1 0:1:0",
             acl: "keyspace read fast", "Determine the type stored at key",
-            .data { k throws(RedisError) in k.type() }),
+            .data { k throws(RedisError) in k.replyWithKeyType() }),
         RedisCommand(
             "unlink", -2, .generic, "4.0.0", [.write, .fast], keys: (1, -1, 1),
             specs: "RM delete @1 -1:1:0", acl: "keyspace write fast",

@@ -7,32 +7,32 @@ extension CommandTable {
             specs: "RW access delete @1 0:1:0 | RW insert @2 0:1:0", acl: "write list slow blocking",
             conditional: .always,
             "Pop an element from a list, push it to another list and return it; or block until one is available",
-            .data { k throws(RedisError) in try k.waitToMove() }),
+            .data { k throws(RedisError) in try k.blockingMove() }),
         RedisCommand(
             "blmpop", -5, .list, "7.0.0", [.write, .blocking, .movableKeys],
             specs: "RW access delete @2 #0:1:1", acl: "write list slow blocking", conditional: .always,
             "Pop elements from a list, or block until one is available",
-            .data { k throws(RedisError) in try k.popFromFirst(countAt: 2) }),
+            .data { k throws(RedisError) in try k.popFromFirstNonEmptyList(countAt: 2) }),
         RedisCommand(
             "blpop", -3, .list, "2.0.0", [.write, .noscript, .blocking], keys: (1, -2, 1),
             specs: "RW access delete @1 -2:1:0", acl: "write list slow blocking", conditional: .always,
             "Remove and get the first element in a list, or block until one is available",
-            .data { k throws(RedisError) in try k.waitToPop(.left) }),
+            .data { k throws(RedisError) in try k.blockingPop(.left) }),
         RedisCommand(
             "brpop", -3, .list, "2.0.0", [.write, .noscript, .blocking], keys: (1, -2, 1),
             specs: "RW access delete @1 -2:1:0", acl: "write list slow blocking", conditional: .always,
             "Remove and get the last element in a list, or block until one is available",
-            .data { k throws(RedisError) in try k.waitToPop(.right) }),
+            .data { k throws(RedisError) in try k.blockingPop(.right) }),
         RedisCommand(
             "brpoplpush", 4, .list, "2.2.0", [.write, .denyoom, .noscript, .blocking], keys: (1, 2, 1),
             specs: "RW access delete @1 0:1:0 | RW insert @2 0:1:0", acl: "write list slow blocking",
             conditional: .always,
             "Pop an element from a list, push it to another list and return it; or block until one is available",
-            .data { k throws(RedisError) in try k.waitToMoveRightLeft() }),
+            .data { k throws(RedisError) in try k.blockingPopRightPushLeft() }),
         RedisCommand(
             "lindex", 3, .list, "1.0.0", [.readonly], keys: (1, 1, 1), specs: "RO access @1 0:1:0",
             acl: "read list slow", "Get an element from a list by its index",
-            .data { k throws(RedisError) in try k.elementAt() }),
+            .data { k throws(RedisError) in try k.replyWithListElement() }),
         RedisCommand(
             "linsert", 5, .list, "2.2.0", [.write, .denyoom], keys: (1, 1, 1), specs: "RW insert @1 0:1:0",
             acl: "write list slow", "Insert an element before or after another element in a list",
@@ -49,7 +49,7 @@ extension CommandTable {
         RedisCommand(
             "lmpop", -4, .list, "7.0.0", [.write, .movableKeys], specs: "RW access delete @1 #0:1:1",
             acl: "write list slow", conditional: .always, "Pop elements from a list",
-            .data { k throws(RedisError) in try k.popFromFirst(countAt: 1) }),
+            .data { k throws(RedisError) in try k.popFromFirstNonEmptyList(countAt: 1) }),
         RedisCommand(
             "lpop", -2, .list, "1.0.0", [.write, .fast], keys: (1, 1, 1),
             specs: "RW access delete @1 0:1:0", acl: "write list fast", conditional: .always,
@@ -58,7 +58,7 @@ extension CommandTable {
         RedisCommand(
             "lpos", -3, .list, "6.0.6", [.readonly], keys: (1, 1, 1), specs: "RO access @1 0:1:0",
             acl: "read list slow", "Return the index of matching elements on a list",
-            .data { k throws(RedisError) in try k.position() }),
+            .data { k throws(RedisError) in try k.replyWithListPositions() }),
         RedisCommand(
             "lpush", -3, .list, "1.0.0", [.write, .denyoom, .fast], keys: (1, 1, 1),
             specs: "RW insert @1 0:1:0", acl: "write list fast",
@@ -72,7 +72,7 @@ extension CommandTable {
         RedisCommand(
             "lrange", 4, .list, "1.0.0", [.readonly], keys: (1, 1, 1), specs: "RO access @1 0:1:0",
             acl: "read list slow", "Get a range of elements from a list",
-            .data { k throws(RedisError) in try k.elementRange() }),
+            .data { k throws(RedisError) in try k.replyWithListRange() }),
         RedisCommand(
             "lrem", 4, .list, "1.0.0", [.write], keys: (1, 1, 1), specs: "RW delete @1 0:1:0",
             acl: "write list slow", "Remove elements from a list",
@@ -84,7 +84,7 @@ extension CommandTable {
         RedisCommand(
             "ltrim", 4, .list, "1.0.0", [.write], keys: (1, 1, 1), specs: "RW delete @1 0:1:0",
             acl: "write list slow", "Trim a list to the specified range",
-            .data { k throws(RedisError) in try k.trim() }),
+            .data { k throws(RedisError) in try k.trimList() }),
         RedisCommand(
             "rpop", -2, .list, "1.0.0", [.write, .fast], keys: (1, 1, 1),
             specs: "RW access delete @1 0:1:0", acl: "write list fast", conditional: .always,

@@ -19,13 +19,13 @@ extension CommandTable {
             [.noscript, .stale, .skipMonitor, .noMandatoryKeys, .movableKeys],
             specs: "RW access update @2 #0:1:1", acl: "slow scripting", conditional: .always,
             "Execute a Lua script server side",
-            .server { s throws(RedisError) in try s.evaluateKept(isReadOnly: false) }),
+            .server { s throws(RedisError) in try s.evaluateCachedScript(isReadOnly: false) }),
         RedisCommand(
             "evalsha_ro", -3, .scripting, "7.0.0",
             [.readonly, .noscript, .stale, .skipMonitor, .noMandatoryKeys, .movableKeys],
             specs: "RO access @2 #0:1:1", acl: "slow scripting",
             "Execute a read-only Lua script server side",
-            .server { s throws(RedisError) in try s.evaluateKept(isReadOnly: true) }),
+            .server { s throws(RedisError) in try s.evaluateCachedScript(isReadOnly: true) }),
         RedisCommand(
             "script", -2, .scripting, "2.6.0", [], acl: "slow",
             "A container for Lua scripts management commands", .container,
@@ -34,7 +34,7 @@ extension CommandTable {
                     "script|exists", -3, .scripting, "2.6.0", [.noscript], acl: "slow scripting",
                     tips: "request_policy:all_shards response_policy:agg_logical_and",
                     "Check existence of scripts in the script cache.",
-                    .server { s throws(RedisError) in s.haveScripts() }),
+                    .server { s throws(RedisError) in s.replyWhetherScriptsExist() }),
                 RedisCommand(
                     "script|flush", -2, .scripting, "2.6.0", [.noscript], acl: "slow scripting",
                     tips: "request_policy:all_nodes response_policy:all_succeeded",

@@ -27,11 +27,11 @@ extension CommandTable {
                 RedisCommand(
                     "command|getkeys", -4, .server, "2.8.13", [.loading, .stale], acl: "slow connection",
                     "Extract keys given a full Redis command",
-                    .server { s throws(RedisError) in try s.keysOfCommand() }),
+                    .server { s throws(RedisError) in try s.replyWithCommandKeys() }),
                 RedisCommand(
                     "command|getkeysandflags", -4, .server, "7.0.0", [.loading, .stale],
                     acl: "slow connection", "Extract keys and access flags given a full Redis command",
-                    .server { s throws(RedisError) in try s.keysOfCommand(withFlags: true) }),
+                    .server { s throws(RedisError) in try s.replyWithCommandKeys(withFlags: true) }),
                 RedisCommand(
                     "command|help", 2, .server, "5.0.0", [.loading, .stale], acl: "slow connection",
                     "Show helpful text about the different subcommands",
@@ -66,7 +66,7 @@ extension CommandTable {
                     "config|rewrite", 2, .server, "2.8.0", [.admin, .noscript, .loading, .stale],
                     acl: "admin slow dangerous",
                     "Rewrite the configuration file with the in memory configuration",
-                    .server { s throws(RedisError) in try s.rewriteSettings() }),
+                    .server { s throws(RedisError) in try s.rejectConfigRewrite() }),
                 RedisCommand(
                     "config|set", -4, .server, "2.0.0", [.admin, .noscript, .loading, .stale],
                     acl: "admin slow dangerous",
@@ -105,7 +105,7 @@ extension CommandTable {
         RedisCommand(
             "lolwut", -1, .server, "5.0.0", [.readonly, .fast], acl: "read fast",
             "Return the version, without the artwork",
-            .server { s throws(RedisError) in s.tellVersion() }),
+            .server { s throws(RedisError) in s.replyWithVersion() }),
         RedisCommand(
             "memory", -2, .server, "4.0.0", [], acl: "slow", "A container for memory diagnostics commands",
             .container,
@@ -140,7 +140,8 @@ extension CommandTable {
             ]),
         RedisCommand(
             "replicaof", 3, .server, "5.0.0", [.admin, .noscript, .stale], acl: "admin slow dangerous",
-            "Accepts only NO ONE: there is no master", .server { s throws(RedisError) in try s.replicate() }),
+            "Accepts only NO ONE: there is no master",
+            .server { s throws(RedisError) in try s.handleReplicaOf() }),
         RedisCommand(
             "role", 1, .server, "2.8.12", [.noscript, .loading, .stale, .fast],
             acl: "admin fast dangerous", "Return the role of the instance in the context of replication",
@@ -156,6 +157,6 @@ extension CommandTable {
         RedisCommand(
             "time", 1, .server, "2.6.0", [.loading, .stale, .fast], acl: "fast",
             tips: "nondeterministic_output", "Return the current server time",
-            .server { s throws(RedisError) in s.tellTime() }),
+            .server { s throws(RedisError) in s.replyWithTime() }),
     ]
 }

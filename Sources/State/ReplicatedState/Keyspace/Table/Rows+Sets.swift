@@ -35,16 +35,16 @@ extension CommandTable {
         RedisCommand(
             "sismember", 3, .set, "1.0.0", [.readonly, .fast], keys: (1, 1, 1), specs: "RO @1 0:1:0",
             acl: "read set fast", "Determine if a given value is a member of a set",
-            .data { k throws(RedisError) in try k.isMember() }),
+            .data { k throws(RedisError) in try k.replyWithMembership() }),
         RedisCommand(
             "smembers", 2, .set, "1.0.0", [.readonly], keys: (1, 1, 1), specs: "RO access @1 0:1:0",
             acl: "read set slow", tips: "nondeterministic_output_order", "Get all the members in a set",
-            .data { k throws(RedisError) in try k.members() }),
+            .data { k throws(RedisError) in try k.replyWithSetMembers() }),
         RedisCommand(
             "smismember", -3, .set, "6.2.0", [.readonly, .fast], keys: (1, 1, 1),
             specs: "RO access @1 0:1:0", acl: "read set fast",
             "Returns the membership associated with the given elements for a set",
-            .data { k throws(RedisError) in try k.areMembers() }),
+            .data { k throws(RedisError) in try k.replyWithMemberships() }),
         RedisCommand(
             "smove", 4, .set, "1.0.0", [.write, .fast], keys: (1, 2, 1),
             specs: "RW access delete @1 0:1:0 | RW insert @2 0:1:0", acl: "write set fast",
@@ -59,7 +59,7 @@ extension CommandTable {
             "srandmember", -2, .set, "1.0.0", [.readonly], keys: (1, 1, 1), specs: "RO access @1 0:1:0",
             acl: "read set slow", tips: "nondeterministic_output",
             "Get one or multiple random members from a set",
-            .data { k throws(RedisError) in try k.anyMembers() }),
+            .data { k throws(RedisError) in try k.replyWithRandomMembers() }),
         RedisCommand(
             "srem", -3, .set, "1.0.0", [.write, .fast], keys: (1, 1, 1), specs: "RW delete @1 0:1:0",
             acl: "write set fast", "Remove one or more members from a set",

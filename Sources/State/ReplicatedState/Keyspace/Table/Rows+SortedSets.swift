@@ -7,19 +7,19 @@ extension CommandTable {
             specs: "RW access delete @2 #0:1:1", acl: "write sortedset slow blocking",
             conditional: .always,
             "Remove and return members with scores in a sorted set or block until one is available",
-            .data { k throws(RedisError) in try k.popScoresFromFirst(countAt: 2) }),
+            .data { k throws(RedisError) in try k.popFromFirstNonEmptySortedSet(countAt: 2) }),
         RedisCommand(
             "bzpopmax", -3, .sortedSet, "5.0.0", [.write, .noscript, .blocking, .fast], keys: (1, -2, 1),
             specs: "RW access delete @1 -2:1:0", acl: "write sortedset fast blocking",
             conditional: .always,
             "Remove and return the member with the highest score from one or more sorted sets, or block until one is available",
-            .data { k throws(RedisError) in try k.waitToPopScore(highest: true) }),
+            .data { k throws(RedisError) in try k.blockingPopScore(highest: true) }),
         RedisCommand(
             "bzpopmin", -3, .sortedSet, "5.0.0", [.write, .noscript, .blocking, .fast], keys: (1, -2, 1),
             specs: "RW access delete @1 -2:1:0", acl: "write sortedset fast blocking",
             conditional: .always,
             "Remove and return the member with the lowest score from one or more sorted sets, or block until one is available",
-            .data { k throws(RedisError) in try k.waitToPopScore(highest: false) }),
+            .data { k throws(RedisError) in try k.blockingPopScore(highest: false) }),
         RedisCommand(
             "zadd", -4, .sortedSet, "1.2.0", [.write, .denyoom, .fast], keys: (1, 1, 1),
             specs: "RW update @1 0:1:0", acl: "write sortedset fast",
@@ -29,7 +29,7 @@ extension CommandTable {
         RedisCommand(
             "zcard", 2, .sortedSet, "1.2.0", [.readonly, .fast], keys: (1, 1, 1), specs: "RO @1 0:1:0",
             acl: "read sortedset fast", "Get the number of members in a sorted set",
-            .data { k throws(RedisError) in try k.countScored() }),
+            .data { k throws(RedisError) in try k.countSortedSetMembers() }),
         RedisCommand(
             "zcount", 4, .sortedSet, "2.0.0", [.readonly, .fast], keys: (1, 1, 1),
             specs: "RO access @1 0:1:0", acl: "read sortedset fast",
@@ -38,32 +38,34 @@ extension CommandTable {
         RedisCommand(
             "zdiff", -3, .sortedSet, "6.2.0", [.readonly, .movableKeys], specs: "RO access @1 #0:1:1",
             acl: "read sortedset slow", "Subtract multiple sorted sets",
-            .data { k throws(RedisError) in try k.combineSorted(.difference, countAt: 1) }),
+            .data { k throws(RedisError) in try k.combineSortedSets(.difference, countAt: 1) }),
         RedisCommand(
             "zdiffstore", -4, .sortedSet, "6.2.0", [.write, .denyoom, .movableKeys], keys: (1, 1, 1),
             specs: "OW update @1 0:1:0 | RO access @2 #0:1:1", acl: "write sortedset slow",
             "Subtract multiple sorted sets and store the resulting sorted set in a new key",
-            .data { k throws(RedisError) in try k.combineSorted(.difference, countAt: 2, stores: true) }),
+            .data { k throws(RedisError) in try k.combineSortedSets(.difference, countAt: 2, stores: true) }),
         RedisCommand(
             "zincrby", 4, .sortedSet, "1.2.0", [.write, .denyoom, .fast], keys: (1, 1, 1),
             specs: "RW access update @1 0:1:0", acl: "write sortedset fast",
             "Increment the score of a member in a sorted set",
-            .data { k throws(RedisError) in try k.increaseScore() }),
+            .data { k throws(RedisError) in try k.incrementScore() }),
         RedisCommand(
             "zinter", -3, .sortedSet, "6.2.0", [.readonly, .movableKeys], specs: "RO access @1 #0:1:1",
             acl: "read sortedset slow", "Intersect multiple sorted sets",
-            .data { k throws(RedisError) in try k.combineSorted(.intersection, countAt: 1) }),
+            .data { k throws(RedisError) in try k.combineSortedSets(.intersection, countAt: 1) }),
         RedisCommand(
             "zintercard", -3, .sortedSet, "7.0.0", [.readonly, .movableKeys], specs: "RO access @1 #0:1:1",
             acl: "read sortedset slow",
             "Intersect multiple sorted sets and return the cardinality of the result",
-            .data { k throws(RedisError) in try k.combineSorted(.intersection, countAt: 1, onlyCounts: true)
+            .data { k throws(RedisError) in
+                try k.combineSortedSets(.intersection, countAt: 1, onlyCounts: true)
             }),
         RedisCommand(
             "zinterstore", -4, .sortedSet, "2.0.0", [.write, .denyoom, .movableKeys], keys: (1, 1, 1),
             specs: "OW update @1 0:1:0 | RO access @2 #0:1:1", acl: "write sortedset slow",
             "Intersect multiple sorted sets and store the resulting sorted set in a new key",
-            .data { k throws(RedisError) in try k.combineSorted(.intersection, countAt: 2, stores: true) }),
+            .data { k throws(RedisError) in try k.combineSortedSets(.intersection, countAt: 2, stores: true) }
+        ),
         RedisCommand(
             "zlexcount", 4, .sortedSet, "2.8.9", [.readonly, .fast], keys: (1, 1, 1),
             specs: "RO access @1 0:1:0", acl: "read sortedset fast",
@@ -73,12 +75,12 @@ extension CommandTable {
             "zmpop", -4, .sortedSet, "7.0.0", [.write, .movableKeys], specs: "RW access delete @1 #0:1:1",
             acl: "write sortedset slow", conditional: .always,
             "Remove and return members with scores in a sorted set",
-            .data { k throws(RedisError) in try k.popScoresFromFirst(countAt: 1) }),
+            .data { k throws(RedisError) in try k.popFromFirstNonEmptySortedSet(countAt: 1) }),
         RedisCommand(
             "zmscore", -3, .sortedSet, "6.2.0", [.readonly, .fast], keys: (1, 1, 1),
             specs: "RO access @1 0:1:0", acl: "read sortedset fast",
             "Get the score associated with the given members in a sorted set",
-            .data { k throws(RedisError) in try k.scores() }),
+            .data { k throws(RedisError) in try k.replyWithScores() }),
         RedisCommand(
             "zpopmax", -2, .sortedSet, "5.0.0", [.write, .fast], keys: (1, 1, 1),
             specs: "RW access delete @1 0:1:0", acl: "write sortedset fast", conditional: .always,
@@ -93,35 +95,35 @@ extension CommandTable {
             "zrandmember", -2, .sortedSet, "6.2.0", [.readonly], keys: (1, 1, 1),
             specs: "RO access @1 0:1:0", acl: "read sortedset slow", tips: "nondeterministic_output",
             "Get one or multiple random elements from a sorted set",
-            .data { k throws(RedisError) in try k.anyScored() }),
+            .data { k throws(RedisError) in try k.sampleSortedSetMembers() }),
         RedisCommand(
             "zrange", -4, .sortedSet, "1.2.0", [.readonly], keys: (1, 1, 1), specs: "RO access @1 0:1:0",
             acl: "read sortedset slow", "Return a range of members in a sorted set",
-            .data { k throws(RedisError) in try k.scoredRange() }),
+            .data { k throws(RedisError) in try k.sortedSetRange() }),
         RedisCommand(
             "zrangebylex", -4, .sortedSet, "2.8.9", [.readonly], keys: (1, 1, 1),
             specs: "RO access @1 0:1:0", acl: "read sortedset slow",
             "Return a range of members in a sorted set, by lexicographical range",
-            .data { k throws(RedisError) in try k.scoredRange(.name, reversed: false) }),
+            .data { k throws(RedisError) in try k.sortedSetRange(.name, reversed: false) }),
         RedisCommand(
             "zrangebyscore", -4, .sortedSet, "1.0.5", [.readonly], keys: (1, 1, 1),
             specs: "RO access @1 0:1:0", acl: "read sortedset slow",
             "Return a range of members in a sorted set, by score",
-            .data { k throws(RedisError) in try k.scoredRange(.score, reversed: false) }),
+            .data { k throws(RedisError) in try k.sortedSetRange(.score, reversed: false) }),
         RedisCommand(
             "zrangestore", -5, .sortedSet, "6.2.0", [.write, .denyoom], keys: (1, 2, 1),
             specs: "OW update @1 0:1:0 | RO access @2 0:1:0", acl: "write sortedset slow",
             "Store a range of members from sorted set into another key",
-            .data { k throws(RedisError) in try k.scoredRange(first: 2, stores: true) }),
+            .data { k throws(RedisError) in try k.sortedSetRange(first: 2, stores: true) }),
         RedisCommand(
             "zrank", 3, .sortedSet, "2.0.0", [.readonly, .fast], keys: (1, 1, 1),
             specs: "RO access @1 0:1:0", acl: "read sortedset fast",
             "Determine the index of a member in a sorted set",
-            .data { k throws(RedisError) in try k.rank(fromHighest: false) }),
+            .data { k throws(RedisError) in try k.replyWithRank(fromHighest: false) }),
         RedisCommand(
             "zrem", -3, .sortedSet, "1.2.0", [.write, .fast], keys: (1, 1, 1), specs: "RW delete @1 0:1:0",
             acl: "write sortedset fast", "Remove one or more members from a sorted set",
-            .data { k throws(RedisError) in try k.removeScored() }),
+            .data { k throws(RedisError) in try k.removeSortedSetMembers() }),
         RedisCommand(
             "zremrangebylex", 4, .sortedSet, "2.8.9", [.write], keys: (1, 1, 1),
             specs: "RW delete @1 0:1:0", acl: "write sortedset slow",
@@ -141,40 +143,40 @@ extension CommandTable {
             "zrevrange", -4, .sortedSet, "1.2.0", [.readonly], keys: (1, 1, 1),
             specs: "RO access @1 0:1:0", acl: "read sortedset slow",
             "Return a range of members in a sorted set, by index, with scores ordered from high to low",
-            .data { k throws(RedisError) in try k.scoredRange(.rank, reversed: true) }),
+            .data { k throws(RedisError) in try k.sortedSetRange(.rank, reversed: true) }),
         RedisCommand(
             "zrevrangebylex", -4, .sortedSet, "2.8.9", [.readonly], keys: (1, 1, 1),
             specs: "RO access @1 0:1:0", acl: "read sortedset slow",
             "Return a range of members in a sorted set, by lexicographical range, ordered from higher to lower strings.",
-            .data { k throws(RedisError) in try k.scoredRange(.name, reversed: true) }),
+            .data { k throws(RedisError) in try k.sortedSetRange(.name, reversed: true) }),
         RedisCommand(
             "zrevrangebyscore", -4, .sortedSet, "2.2.0", [.readonly], keys: (1, 1, 1),
             specs: "RO access @1 0:1:0", acl: "read sortedset slow",
             "Return a range of members in a sorted set, by score, with scores ordered from high to low",
-            .data { k throws(RedisError) in try k.scoredRange(.score, reversed: true) }),
+            .data { k throws(RedisError) in try k.sortedSetRange(.score, reversed: true) }),
         RedisCommand(
             "zrevrank", 3, .sortedSet, "2.0.0", [.readonly, .fast], keys: (1, 1, 1),
             specs: "RO access @1 0:1:0", acl: "read sortedset fast",
             "Determine the index of a member in a sorted set, with scores ordered from high to low",
-            .data { k throws(RedisError) in try k.rank(fromHighest: true) }),
+            .data { k throws(RedisError) in try k.replyWithRank(fromHighest: true) }),
         RedisCommand(
             "zscan", -3, .sortedSet, "2.8.0", [.readonly], keys: (1, 1, 1), specs: "RO access @1 0:1:0",
             acl: "read sortedset slow", tips: "nondeterministic_output",
             "Incrementally iterate sorted sets elements and associated scores",
-            .data { k throws(RedisError) in try k.scanSorted() }),
+            .data { k throws(RedisError) in try k.scanSortedSet() }),
         RedisCommand(
             "zscore", 3, .sortedSet, "1.2.0", [.readonly, .fast], keys: (1, 1, 1),
             specs: "RO access @1 0:1:0", acl: "read sortedset fast",
             "Get the score associated with the given member in a sorted set",
-            .data { k throws(RedisError) in try k.score() }),
+            .data { k throws(RedisError) in try k.replyWithScore() }),
         RedisCommand(
             "zunion", -3, .sortedSet, "6.2.0", [.readonly, .movableKeys], specs: "RO access @1 #0:1:1",
             acl: "read sortedset slow", "Add multiple sorted sets",
-            .data { k throws(RedisError) in try k.combineSorted(.union, countAt: 1) }),
+            .data { k throws(RedisError) in try k.combineSortedSets(.union, countAt: 1) }),
         RedisCommand(
             "zunionstore", -4, .sortedSet, "2.0.0", [.write, .denyoom, .movableKeys], keys: (1, 1, 1),
             specs: "OW update @1 0:1:0 | RO access @2 #0:1:1", acl: "write sortedset slow",
             "Add multiple sorted sets and store the resulting sorted set in a new key",
-            .data { k throws(RedisError) in try k.combineSorted(.union, countAt: 2, stores: true) }),
+            .data { k throws(RedisError) in try k.combineSortedSets(.union, countAt: 2, stores: true) }),
     ]
 }

@@ -11,7 +11,7 @@ extension CommandTable {
             "xadd", -5, .stream, "5.0.0", [.write, .denyoom, .fast], keys: (1, 1, 1),
             specs: "RW update @1 0:1:0", acl: "write stream fast", tips: "nondeterministic_output",
             "Appends a new entry to a stream",
-            .data { k throws(RedisError) in try k.addEntry() }),
+            .data { k throws(RedisError) in try k.addStreamEntry() }),
         RedisCommand(
             "xautoclaim", -6, .stream, "6.2.0", [.write, .fast], keys: (1, 1, 1), specs: "RW delete @1 0:1:0",
             acl: "write stream fast", tips: "nondeterministic_output", conditional: .always,
@@ -27,7 +27,7 @@ extension CommandTable {
             acl: "write stream fast",
             "Removes the specified entries from the stream. Returns the number of items actually deleted, that "
                 + "may be different from the number of IDs passed in case certain IDs do not exist.",
-            .data { k throws(RedisError) in try k.deleteEntries() }),
+            .data { k throws(RedisError) in try k.deleteStreamEntries() }),
         RedisCommand(
             "xgroup", -2, .stream, "5.0.0", [], acl: "slow",
             "A container for commands that manage consumer groups", .container,
@@ -36,7 +36,7 @@ extension CommandTable {
                     "xgroup|create", -5, .stream, "5.0.0", [.write, .denyoom], keys: (2, 2, 1),
                     specs: "RW insert @2 0:1:0", acl: "write stream slow",
                     "Create a consumer group",
-                    .data { k throws(RedisError) in try k.placeGroup(creates: true) }),
+                    .data { k throws(RedisError) in try k.createOrRepositionGroup(creates: true) }),
                 RedisCommand(
                     "xgroup|createconsumer", 5, .stream, "6.2.0", [.write, .denyoom], keys: (2, 2, 1),
                     specs: "RW insert @2 0:1:0", acl: "write stream slow",
@@ -60,7 +60,7 @@ extension CommandTable {
                     "xgroup|setid", -5, .stream, "5.0.0", [.write], keys: (2, 2, 1),
                     specs: "RW update @2 0:1:0", acl: "write stream slow",
                     "Set a consumer group's last delivered ID",
-                    .data { k throws(RedisError) in try k.placeGroup(creates: false) }),
+                    .data { k throws(RedisError) in try k.createOrRepositionGroup(creates: false) }),
             ]),
         RedisCommand(
             "xinfo", -2, .stream, "5.0.0", [], acl: "slow", "A container for commands that describe streams",
@@ -89,17 +89,17 @@ extension CommandTable {
         RedisCommand(
             "xlen", 2, .stream, "5.0.0", [.readonly, .fast], keys: (1, 1, 1), specs: "RO @1 0:1:0",
             acl: "read stream fast", "Return the number of entries in a stream",
-            .data { k throws(RedisError) in try k.countEntries() }),
+            .data { k throws(RedisError) in try k.countStreamEntries() }),
         RedisCommand(
             "xpending", -3, .stream, "5.0.0", [.readonly], keys: (1, 1, 1), specs: "RO access @1 0:1:0",
             acl: "read stream slow", tips: "nondeterministic_output",
             "List the entries that a group has delivered and nobody has acknowledged",
-            .data { k throws(RedisError) in try k.pendingEntries() }),
+            .data { k throws(RedisError) in try k.replyWithPendingEntries() }),
         RedisCommand(
             "xrange", -4, .stream, "5.0.0", [.readonly], keys: (1, 1, 1), specs: "RO access @1 0:1:0",
             acl: "read stream slow",
             "Return a range of elements in a stream, with IDs matching the specified IDs interval",
-            .data { k throws(RedisError) in try k.entries(reversed: false) }),
+            .data { k throws(RedisError) in try k.replyWithStreamRange(reversed: false) }),
         RedisCommand(
             "xread", -4, .stream, "5.0.0", [.readonly, .blocking, .movableKeys],
             specs: "RO access @STREAMS:1 -1:1:2", acl: "read stream slow blocking",
@@ -116,7 +116,7 @@ extension CommandTable {
             acl: "read stream slow",
             "Return a range of elements in a stream, with IDs matching the specified IDs interval, in reverse "
                 + "order (from greater to smaller IDs) compared to XRANGE",
-            .data { k throws(RedisError) in try k.entries(reversed: true) }),
+            .data { k throws(RedisError) in try k.replyWithStreamRange(reversed: true) }),
         RedisCommand(
             "xsetid", -3, .stream, "5.0.0", [.write, .denyoom, .fast], keys: (1, 1, 1),
             specs: "RW update @1 0:1:0", acl: "write stream fast",

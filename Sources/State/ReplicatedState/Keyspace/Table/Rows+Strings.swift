@@ -10,12 +10,12 @@ extension CommandTable {
             "decr", 2, .string, "1.0.0", [.write, .denyoom, .fast], keys: (1, 1, 1),
             specs: "RW access update @1 0:1:0", acl: "write string fast",
             "Decrement the integer value of a key by one",
-            .data { k throws(RedisError) in try k.increase(by: -1) }),
+            .data { k throws(RedisError) in try k.increment(by: -1) }),
         RedisCommand(
             "decrby", 3, .string, "1.0.0", [.write, .denyoom, .fast], keys: (1, 1, 1),
             specs: "RW access update @1 0:1:0", acl: "write string fast",
             "Decrement the integer value of a key by the given number",
-            .data { k throws(RedisError) in try k.increaseByArgument(isNegative: true) }),
+            .data { k throws(RedisError) in try k.incrementByArgument(isNegative: true) }),
         RedisCommand(
             "get", 2, .string, "1.0.0", [.readonly, .fast], keys: (1, 1, 1), specs: "RO access @1 0:1:0",
             acl: "read string fast", "Get the value of a key",
@@ -43,17 +43,17 @@ extension CommandTable {
             "incr", 2, .string, "1.0.0", [.write, .denyoom, .fast], keys: (1, 1, 1),
             specs: "RW access update @1 0:1:0", acl: "write string fast",
             "Increment the integer value of a key by one",
-            .data { k throws(RedisError) in try k.increase(by: 1) }),
+            .data { k throws(RedisError) in try k.increment(by: 1) }),
         RedisCommand(
             "incrby", 3, .string, "1.0.0", [.write, .denyoom, .fast], keys: (1, 1, 1),
             specs: "RW access update @1 0:1:0", acl: "write string fast",
             "Increment the integer value of a key by the given amount",
-            .data { k throws(RedisError) in try k.increaseByArgument(isNegative: false) }),
+            .data { k throws(RedisError) in try k.incrementByArgument(isNegative: false) }),
         RedisCommand(
             "incrbyfloat", 3, .string, "2.6.0", [.write, .denyoom, .fast], keys: (1, 1, 1),
             specs: "RW access update @1 0:1:0", acl: "write string fast",
             "Increment the float value of a key by the given amount",
-            .data { k throws(RedisError) in try k.increaseByFloat() }),
+            .data { k throws(RedisError) in try k.incrementByFloat() }),
         RedisCommand(
             "lcs", -3, .string, "7.0.0", [.readonly], keys: (1, 2, 1), specs: "RO access @1 1:1:0",
             acl: "read string slow", "Find longest common substring",
@@ -92,7 +92,7 @@ extension CommandTable {
             "setnx", 3, .string, "1.0.0", [.write, .denyoom, .fast], keys: (1, 1, 1),
             specs: "OW insert @1 0:1:0", acl: "write string fast", conditional: .always,
             "Set the value of a key, only if the key does not exist",
-            .data { k throws(RedisError) in try k.setNew() }),
+            .data { k throws(RedisError) in try k.setIfAbsent() }),
         RedisCommand(
             "setrange", 4, .string, "2.2.0", [.write, .denyoom], keys: (1, 1, 1),
             specs: "RW update @1 0:1:0", acl: "write string slow",
@@ -101,7 +101,7 @@ extension CommandTable {
         RedisCommand(
             "strlen", 2, .string, "2.2.0", [.readonly, .fast], keys: (1, 1, 1), specs: "RO @1 0:1:0",
             acl: "read string fast", "Get the length of the value stored in a key",
-            .data { k throws(RedisError) in try k.length() }),
+            .data { k throws(RedisError) in try k.replyWithStringLength() }),
         RedisCommand(
             "substr", 4, .string, "1.0.0", [.readonly], keys: (1, 1, 1), specs: "RO access @1 0:1:0",
             acl: "read string slow", "Get a substring of the string stored at a key",

@@ -8,60 +8,60 @@
 //   the last ID, the counters (since Redis 7.0), and the groups, each with its pending entries and its consumers.
 
 extension DumpWriter {
-    mutating func stream(_ stream: StreamObject) {
-        kind(.stream)
+    mutating func writeStream(_ stream: StreamObject) {
+        writeKind(.stream)
         let firsts = stride(from: 0, to: stream.count, by: 100)
-        length(firsts.underestimatedCount)
+        writeLength(firsts.underestimatedCount)
         for first in firsts {
-            string(stream[first].id.bytes)
-            string(DumpWriter.node((first..<min(first + 100, stream.count)).map { stream[$0] }))
+            writeString(stream[first].id.bytes)
+            writeString(DumpWriter.encodeNode((first..<min(first + 100, stream.count)).map { stream[$0] }))
         }
-        length(stream.count)
+        writeLength(stream.count)
         for id in [stream.last, stream.count > 0 ? stream[0].id : .least, stream.highestDeleted] {
-            self.id(id)
+            self.writeID(id)
         }
-        number(UInt64(bitPattern: stream.added))
+        writeNumber(UInt64(bitPattern: stream.totalAddedCount))
         let groups = stream.sortedGroups.filter(\.exists)
-        length(groups.count)
-        for group in groups { self.group(group, of: stream) }
+        writeLength(groups.count)
+        for group in groups { self.writeGroup(group, of: stream) }
     }
 
-    private mutating func id(_ id: EntryID) {
-        number(id.milliseconds)
-        number(id.sequence)
+    private mutating func writeID(_ id: EntryID) {
+        writeNumber(id.milliseconds)
+        writeNumber(id.sequence)
     }
 
-    private mutating func group(_ group: StreamGroup, of stream: StreamObject) {
+    private mutating func writeGroup(_ group: StreamGroup, of stream: StreamObject) {
         var position = group.position
         // The format has only one last-delivered ID, so move it before any undelivered entry that arrived late, so that none is
         // skipped.
-        if let due = stream.due(for: group, atMost: 1).first, stream[due].id <= position.id {
+        if let due = stream.undeliveredIndices(for: group, atMost: 1).first, stream[due].id <= position.id {
             position = StreamGroup.Position(id: stream[due].id.previous ?? .least, read: -1)
         }
-        string(group.name)
-        id(position.id)
-        number(UInt64(bitPattern: position.read))
-        length(group.pending.count)
+        writeString(group.name)
+        writeID(position.id)
+        writeNumber(UInt64(bitPattern: position.read))
+        writeLength(group.pending.count)
         for index in 0..<group.pending.count {
             let delivery = group.delivery(of: group.pending[index])
             bytes += group.pending[index].bytes.bytes
-            littleEndian(delivery?.time ?? 0)
-            number(UInt64(bitPattern: delivery?.count ?? 0))
+            writeLittleEndian(delivery?.time ?? 0)
+            writeNumber(UInt64(bitPattern: delivery?.count ?? 0))
         }
-        length(group.consumers.count)
+        writeLength(group.consumers.count)
         for (name, consumer) in group.sortedConsumers {
-            string(name)
-            littleEndian(consumer.seen ?? 0)
-            length(consumer.pending.count)
+            writeString(name)
+            writeLittleEndian(consumer.seen ?? 0)
+            writeLength(consumer.pending.count)
             for index in 0..<consumer.pending.count { bytes += consumer.pending[index].bytes.bytes }
         }
     }
 
     /// Encodes entries as a listpack node without common fields.
-    private static func node(_ entries: [StreamObject.Entry]) -> ByteString {
+    private static func encodeNode(_ entries: [StreamObject.Entry]) -> ByteString {
         var (body, count) = (DumpWriter(), 0)
         func end(_ width: Int) {
-            let groups = CompactList.lengthWidth(width)
+            let groups = RedisCompactEncodings.backLengthSize(width)
             for group in (0..<groups).reversed() {
                 body.bytes.append(UInt8(width >> (7 * group) & 127) | (group == groups - 1 ? 0 : 128))
             }
@@ -69,7 +69,7 @@ extension DumpWriter {
         }
         func add(_ number: UInt64) {
             body.bytes.append(number < 128 ? UInt8(number) : 0xF4)
-            if number >= 128 { body.littleEndian(number) }
+            if number >= 128 { body.writeLittleEndian(number) }
             end(number < 128 ? 1 : 9)
         }
         for number in [entries.count, 0, 0, 0] { add(UInt64(number)) }
@@ -80,15 +80,15 @@ extension DumpWriter {
             add(UInt64(entry.words.count / 2))
             for word in entry.words {
                 body.bytes.append(word.count < 64 ? 0x80 | UInt8(word.count) : 0xF0)
-                if word.count >= 64 { body.littleEndian(UInt32(truncatingIfNeeded: word.count)) }
+                if word.count >= 64 { body.writeLittleEndian(UInt32(truncatingIfNeeded: word.count)) }
                 body.bytes += word.bytes
                 end(word.count + (word.count < 64 ? 1 : 5))
             }
             add(UInt64(entry.words.count + 4))
         }
         var head = DumpWriter()
-        head.littleEndian(UInt32(truncatingIfNeeded: body.bytes.count + 7))
-        head.littleEndian(UInt16(clamping: count))
+        head.writeLittleEndian(UInt32(truncatingIfNeeded: body.bytes.count + 7))
+        head.writeLittleEndian(UInt16(clamping: count))
         return ByteString(head.bytes + body.bytes + [0xFF])
     }
 }
@@ -96,55 +96,56 @@ extension DumpWriter {
 extension DumpReader {
     private typealias BadData = DumpPayload.BadData
 
-    mutating func stream(hasCounters: Bool) throws(DumpPayload.BadData) -> StreamObject {
+    mutating func readStream(hasCounters: Bool) throws(DumpPayload.BadData) -> StreamObject {
         let stream = StreamObject()
-        for _ in 0..<(try count()) {
-            guard let first = EntryID(try string()) else { throw BadData() }
-            try DumpReader.add(try CompactList.listpack(try string().bytes), from: first, to: stream)
+        for _ in 0..<(try readCount()) {
+            guard let first = EntryID(try readString()) else { throw BadData() }
+            try DumpReader.decodeNode(
+                try RedisCompactEncodings.decodeListpack(try readString().bytes), from: first, to: stream)
             // Limit the decoded size, because common fields are stored once in the dump but repeated in each entry in memory.
             guard stream.footprint / 16 <= stringMaximum else { throw BadData() }
         }
-        guard try number() == UInt64(stream.count) else { throw BadData() }
-        stream.setLast(try id())
+        guard try readNumber() == UInt64(stream.count) else { throw BadData() }
+        stream.setLastID(try readID())
         if hasCounters {
-            _ = try id()
-            stream.highestDeleted = try id()
-            stream.removed = Int64(bitPattern: try number()) &- Int64(stream.count)
+            _ = try readID()
+            stream.highestDeleted = try readID()
+            stream.removed = Int64(bitPattern: try readNumber()) &- Int64(stream.count)
         }
-        for _ in 0..<(try count()) {
-            let name = try string()
-            let start = try id()
-            let read = hasCounters ? Int64(bitPattern: try number()) : stream.countAdded(through: start)
+        for _ in 0..<(try readCount()) {
+            let name = try readString()
+            let start = try readID()
+            let read = hasCounters ? Int64(bitPattern: try readNumber()) : stream.countAdded(through: start)
             guard stream.groups[name] == nil else { throw BadData() }
             stream.apply(.start(start, read: read), to: name)
-            try pending(of: name, stream)
+            try readPendingEntries(of: name, stream)
         }
         return stream
     }
 
-    private mutating func id() throws(BadData) -> EntryID {
-        EntryID(milliseconds: try number(), sequence: try number())
+    private mutating func readID() throws(BadData) -> EntryID {
+        EntryID(milliseconds: try readNumber(), sequence: try readNumber())
     }
 
-    private mutating func rawID() throws(BadData) -> EntryID {
-        EntryID(milliseconds: try bigEndian(8), sequence: try bigEndian(8))
+    private mutating func readRawID() throws(BadData) -> EntryID {
+        EntryID(milliseconds: try readBigEndian(8), sequence: try readBigEndian(8))
     }
 
-    private mutating func pending(of group: ByteString, _ stream: StreamObject) throws(BadData) {
+    private mutating func readPendingEntries(of group: ByteString, _ stream: StreamObject) throws(BadData) {
         var ownerless: [EntryID: StreamGroup.Delivery] = [:]
-        for _ in 0..<(try count()) {
-            let id = try rawID()
-            let time = try littleEndian(8)
-            let count = try number()
+        for _ in 0..<(try readCount()) {
+            let id = try readRawID()
+            let time = try readLittleEndian(8)
+            let count = try readNumber()
             ownerless[id] = StreamGroup.Delivery(
                 consumer: .empty, time: Int64(bitPattern: time), count: Int64(bitPattern: count),
                 fingerprint: 0)
         }
-        for _ in 0..<(try count()) {
-            let name = try string()
-            stream.apply(.consumer(name, seen: Int64(bitPattern: try littleEndian(8))), to: group)
-            for _ in 0..<(try count()) {
-                let id = try rawID()
+        for _ in 0..<(try readCount()) {
+            let name = try readString()
+            stream.apply(.consumer(name, seen: Int64(bitPattern: try readLittleEndian(8))), to: group)
+            for _ in 0..<(try readCount()) {
+                let id = try readRawID()
                 guard var delivery = ownerless.removeValue(forKey: id) else { throw BadData() }
                 delivery.consumer = name
                 stream.apply(.delivery(id, delivery), to: group)
@@ -153,7 +154,7 @@ extension DumpReader {
         guard ownerless.isEmpty else { throw BadData() }
     }
 
-    private static func add(_ node: [ByteString], from first: EntryID, to stream: StreamObject)
+    private static func decodeNode(_ node: [ByteString], from first: EntryID, to stream: StreamObject)
         throws(BadData)
     {
         var rest = node[...]

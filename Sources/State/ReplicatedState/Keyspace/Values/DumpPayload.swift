@@ -40,38 +40,38 @@ enum DumpPayload {
         var out = DumpWriter()
         switch value {
         case .integer, .text, .raw:
-            out.kind(.string)
-            out.string(value.string ?? .empty)
+            out.writeKind(.string)
+            out.writeString(value.string ?? .empty)
         case .list(let list):
-            out.kind(.list)
-            out.length(list.ring.count)
-            for index in 0..<list.ring.count { out.string(list.ring[index]) }
+            out.writeKind(.list)
+            out.writeLength(list.ring.count)
+            for index in 0..<list.ring.count { out.writeString(list.ring[index]) }
         case .set(let set):
-            out.kind(.set)
-            out.length(set.count)
-            set.visit { out.string($0) }
+            out.writeKind(.set)
+            out.writeLength(set.count)
+            set.forEachMember { out.writeString($0) }
         case .hash(let hash):
-            out.kind(.hash)
-            out.length(hash.table.count)
+            out.writeKind(.hash)
+            out.writeLength(hash.table.count)
             for index in 0..<hash.table.count {
-                out.string(hash.table[index].key)
-                out.string(hash.table[index].value)
+                out.writeString(hash.table[index].key)
+                out.writeString(hash.table[index].value)
             }
         case .sorted(let sorted):
-            out.kind(.sorted)
-            out.length(sorted.count)
+            out.writeKind(.sorted)
+            out.writeLength(sorted.count)
             sorted.tree.forEach(in: 0..<sorted.count) { score, member in
-                out.string(member)
-                out.littleEndian(score.bitPattern)
+                out.writeString(member)
+                out.writeLittleEndian(score.bitPattern)
             }
-        case .stream(let stream): out.stream(stream)
+        case .stream(let stream): out.writeStream(stream)
         }
-        return sealed(out)
+        return appendingFooter(out)
     }
 
-    private static func sealed(_ out: consuming DumpWriter) -> ByteString {
-        out.littleEndian(UInt16(version))
-        out.littleEndian(CRC64.of(out.bytes[...]))
+    private static func appendingFooter(_ out: consuming DumpWriter) -> ByteString {
+        out.writeLittleEndian(UInt16(version))
+        out.writeLittleEndian(CRC64.checksum(out.bytes[...]))
         return ByteString(out.bytes)
     }
 
@@ -83,18 +83,20 @@ enum DumpPayload {
         var out = DumpWriter()
         for code in libraries {
             out.bytes.append(libraryMark)
-            out.string(code)
+            out.writeString(code)
         }
-        return sealed(out)
+        return appendingFooter(out)
     }
 
-    static func libraries(_ payload: ByteString, limits: KeyspaceSettings) throws(BadData) -> [ByteString] {
+    static func decodeLibraries(_ payload: ByteString, limits: KeyspaceSettings) throws(BadData)
+        -> [ByteString]
+    {
         var reader = DumpReader(
             bytes: Array(payload.bytes.dropLast(footerBytes)), stringMaximum: limits.stringBytesMaximum)
         var codes: [ByteString] = []
-        while let mark = try? reader.byte() {
+        while let mark = try? reader.readByte() {
             guard mark == libraryMark, codes.count < Limits.stateLibrariesMaximum else { throw BadData() }
-            codes.append(try reader.string())
+            codes.append(try reader.readString())
         }
         return codes
     }
@@ -102,13 +104,13 @@ enum DumpPayload {
     // MARK: Reading
 
     /// Returns whether the payload has a supported version and a correct checksum.
-    static func isIntact(_ payload: ByteString) -> Bool {
+    static func hasValidFooter(_ payload: ByteString) -> Bool {
         let bytes = payload.bytes
         guard bytes.count >= footerBytes else { return false }
         let end = bytes.count - 8
         guard Int(bytes[end - 2]) | Int(bytes[end - 1]) << 8 <= version else { return false }
         let sum = bytes[end...].reversed().reduce(UInt64(0)) { $0 << 8 | UInt64($1) }
-        return CRC64.of(bytes[..<end]) == sum
+        return CRC64.checksum(bytes[..<end]) == sum
     }
 
     struct BadData: Error {}
@@ -118,30 +120,30 @@ enum DumpPayload {
     ) throws(BadData) -> Value {
         var reader = DumpReader(
             bytes: Array(payload.bytes.dropLast(footerBytes)), stringMaximum: limits.stringBytesMaximum)
-        guard let kind = Kind(rawValue: try reader.byte()) else { throw BadData() }
+        guard let kind = Kind(rawValue: try reader.readByte()) else { throw BadData() }
         switch kind {
-        case .string: return Value(string: try reader.string())
+        case .string: return Value(string: try reader.readString())
         case .list, .listZiplist, .listQuicklist, .listQuicklist2:
             let list = ListObject()
-            for element in try elements(kind, &reader) { list.ring.append(element) }
+            for element in try readElements(kind, &reader) { list.ring.append(element) }
             return .list(list)
         case .set, .setIntset:
             let set = SetObject(hash: hash)
-            for member in try elements(kind, &reader) {
+            for member in try readElements(kind, &reader) {
                 guard set.add(member, limits: limits) else { throw BadData() }
             }
             return .set(set)
         case .hash, .hashZiplist, .hashListpack:
             let object = HashObject(hash: hash)
-            for (field, value) in try pairs(kind, &reader) {
+            for (field, value) in try readPairs(kind, &reader) {
                 guard object.set(field, value, limits: limits) else { throw BadData() }
             }
             return .hash(object)
-        case .stream, .streamOld: return .stream(try reader.stream(hasCounters: kind == .stream))
-        case .sorted: return .sorted(try sorted(&reader, hash, limits))
+        case .stream, .streamOld: return .stream(try reader.readStream(hasCounters: kind == .stream))
+        case .sorted: return .sorted(try readSortedSet(&reader, hash, limits))
         case .sortedZiplist, .sortedListpack:
-            let object = SortedObject(hash: hash)
-            for (member, text) in try pairs(kind, &reader) {
+            let object = SortedSetObject(hash: hash)
+            for (member, text) in try readPairs(kind, &reader) {
                 guard let score = text.double, object.set(member, score, limits: limits) else {
                     throw BadData()
                 }
@@ -150,46 +152,50 @@ enum DumpPayload {
         }
     }
 
-    private static func sorted(
+    private static func readSortedSet(
         _ reader: inout DumpReader, _ hash: SeededHash, _ limits: KeyspaceSettings
-    ) throws(BadData) -> SortedObject {
-        let object = SortedObject(hash: hash)
-        for _ in 0..<(try reader.count()) {
-            let member = try reader.string()
-            let score = Double(bitPattern: try reader.littleEndian(8))
+    ) throws(BadData) -> SortedSetObject {
+        let object = SortedSetObject(hash: hash)
+        for _ in 0..<(try reader.readCount()) {
+            let member = try reader.readString()
+            let score = Double(bitPattern: try reader.readLittleEndian(8))
             guard !score.isNaN, object.set(member, score, limits: limits) else { throw BadData() }
         }
         return object
     }
 
-    private static func pairs(
+    private static func readPairs(
         _ kind: Kind, _ reader: inout DumpReader
     ) throws(BadData) -> [(ByteString, ByteString)] {
-        let all = try elements(kind, &reader)
+        let all = try readElements(kind, &reader)
         guard all.count % 2 == 0 else { throw BadData() }
         return stride(from: 0, to: all.count, by: 2).map { (all[$0], all[$0 + 1]) }
     }
 
     /// Reads a collection's elements in order; there is at least one.
-    private static func elements(_ kind: Kind, _ reader: inout DumpReader) throws(BadData) -> [ByteString] {
+    private static func readElements(_ kind: Kind, _ reader: inout DumpReader) throws(BadData) -> [ByteString]
+    {
         var all: [ByteString] = []
         switch kind {
         case .list, .set, .hash:
-            let count = try reader.count()
-            for _ in 0..<(kind == .hash ? count * 2 : count) { all.append(try reader.string()) }
+            let count = try reader.readCount()
+            for _ in 0..<(kind == .hash ? count * 2 : count) { all.append(try reader.readString()) }
         case .listZiplist, .sortedZiplist, .hashZiplist:
-            all = try CompactList.ziplist(try reader.string().bytes)
-        case .sortedListpack, .hashListpack: all = try CompactList.listpack(try reader.string().bytes)
-        case .setIntset: all = try CompactList.intset(try reader.string().bytes)
+            all = try RedisCompactEncodings.decodeZiplist(try reader.readString().bytes)
+        case .sortedListpack, .hashListpack:
+            all = try RedisCompactEncodings.decodeListpack(try reader.readString().bytes)
+        case .setIntset: all = try RedisCompactEncodings.decodeIntset(try reader.readString().bytes)
         case .listQuicklist:
-            for _ in 0..<(try reader.count()) { all += try CompactList.ziplist(try reader.string().bytes) }
+            for _ in 0..<(try reader.readCount()) {
+                all += try RedisCompactEncodings.decodeZiplist(try reader.readString().bytes)
+            }
         case .listQuicklist2:
-            for _ in 0..<(try reader.count()) {
-                let container = try reader.count()
-                let node = try reader.string()
+            for _ in 0..<(try reader.readCount()) {
+                let container = try reader.readCount()
+                let node = try reader.readString()
                 switch container {
                 case 1: all.append(node)
-                case 2: all += try CompactList.listpack(node.bytes)
+                case 2: all += try RedisCompactEncodings.decodeListpack(node.bytes)
                 default: throw BadData()
                 }
             }
@@ -203,17 +209,17 @@ enum DumpPayload {
 struct DumpWriter {
     var bytes: [UInt8] = []
 
-    mutating func kind(_ kind: DumpPayload.Kind) { bytes.append(kind.rawValue) }
+    mutating func writeKind(_ kind: DumpPayload.Kind) { bytes.append(kind.rawValue) }
 
-    mutating func littleEndian<Number: FixedWidthInteger>(_ number: Number) {
+    mutating func writeLittleEndian<Number: FixedWidthInteger>(_ number: Number) {
         for shift in stride(from: 0, to: Number.bitWidth, by: 8) {
             bytes.append(UInt8(truncatingIfNeeded: number >> Number(shift)))
         }
     }
 
-    mutating func length(_ count: Int) { number(UInt64(count)) }
+    mutating func writeLength(_ count: Int) { writeNumber(UInt64(count)) }
 
-    mutating func number(_ count: UInt64) {
+    mutating func writeNumber(_ count: UInt64) {
         if count < 1 << 6 {
             bytes.append(UInt8(count))
         } else if count < 1 << 14 {
@@ -228,22 +234,22 @@ struct DumpWriter {
     }
 
     /// Writes a string; one that spells a 32-bit number is encoded as an integer.
-    mutating func string(_ string: ByteString) {
+    mutating func writeString(_ string: ByteString) {
         if string.count <= 11, let number = string.integer {
             if let byte = Int8(exactly: number) {
                 bytes.append(0xC0)
-                return littleEndian(byte)
+                return writeLittleEndian(byte)
             }
             if let short = Int16(exactly: number) {
                 bytes.append(0xC1)
-                return littleEndian(short)
+                return writeLittleEndian(short)
             }
             if let word = Int32(exactly: number) {
                 bytes.append(0xC2)
-                return littleEndian(word)
+                return writeLittleEndian(word)
             }
         }
-        length(string.count)
+        writeLength(string.count)
         bytes += string.bytes
     }
 }
@@ -258,70 +264,71 @@ struct DumpReader {
         self.stringMaximum = stringMaximum
     }
 
-    mutating func byte() throws(DumpPayload.BadData) -> UInt8 {
+    mutating func readByte() throws(DumpPayload.BadData) -> UInt8 {
         guard position < bytes.count else { throw DumpPayload.BadData() }
         position += 1
         return bytes[position - 1]
     }
 
-    mutating func littleEndian(_ width: Int) throws(DumpPayload.BadData) -> UInt64 {
+    mutating func readLittleEndian(_ width: Int) throws(DumpPayload.BadData) -> UInt64 {
         var number: UInt64 = 0
-        for shift in 0..<width { number |= UInt64(try byte()) << UInt64(shift * 8) }
+        for shift in 0..<width { number |= UInt64(try readByte()) << UInt64(shift * 8) }
         return number
     }
 
-    mutating func bigEndian(_ width: Int) throws(DumpPayload.BadData) -> UInt64 {
+    mutating func readBigEndian(_ width: Int) throws(DumpPayload.BadData) -> UInt64 {
         var number: UInt64 = 0
-        for _ in 0..<width { number = number << 8 | UInt64(try byte()) }
+        for _ in 0..<width { number = number << 8 | UInt64(try readByte()) }
         return number
     }
 
     /// Reads an RDB length. If `isSpecial` is true, the number identifies a special string encoding instead.
-    private mutating func length() throws(DumpPayload.BadData) -> (UInt64, isSpecial: Bool) {
-        let first = try byte()
+    private mutating func readLength() throws(DumpPayload.BadData) -> (UInt64, isSpecial: Bool) {
+        let first = try readByte()
         switch first >> 6 {
         case 0: return (UInt64(first), false)
-        case 1: return (UInt64(first & 0x3F) << 8 | UInt64(try byte()), false)
+        case 1: return (UInt64(first & 0x3F) << 8 | UInt64(try readByte()), false)
         case 3: return (UInt64(first & 0x3F), true)
         default:
             guard first == 0x80 || first == 0x81 else { throw DumpPayload.BadData() }
-            return (try bigEndian(first == 0x80 ? 4 : 8), false)
+            return (try readBigEndian(first == 0x80 ? 4 : 8), false)
         }
     }
 
-    mutating func number() throws(DumpPayload.BadData) -> UInt64 {
-        let (number, isSpecial) = try length()
+    mutating func readNumber() throws(DumpPayload.BadData) -> UInt64 {
+        let (number, isSpecial) = try readLength()
         guard !isSpecial else { throw DumpPayload.BadData() }
         return number
     }
 
     /// Reads a count of items, each of which takes at least a byte.
-    mutating func count() throws(DumpPayload.BadData) -> Int {
-        let number = try number()
+    mutating func readCount() throws(DumpPayload.BadData) -> Int {
+        let number = try readNumber()
         guard number <= UInt64(bytes.count - position) else { throw DumpPayload.BadData() }
         return Int(number)
     }
 
-    private mutating func raw(_ count: UInt64) throws(DumpPayload.BadData) -> ArraySlice<UInt8> {
+    private mutating func readBytes(_ count: UInt64) throws(DumpPayload.BadData) -> ArraySlice<UInt8> {
         guard count <= UInt64(bytes.count - position) else { throw DumpPayload.BadData() }
         position += Int(count)
         return bytes[position - Int(count)..<position]
     }
 
-    mutating func string() throws(DumpPayload.BadData) -> ByteString {
-        let (number, isSpecial) = try length()
-        guard isSpecial else { return ByteString(Array(try raw(number))) }
+    mutating func readString() throws(DumpPayload.BadData) -> ByteString {
+        let (number, isSpecial) = try readLength()
+        guard isSpecial else { return ByteString(Array(try readBytes(number))) }
         switch number {
-        case 0: return text(Int64(Int8(truncatingIfNeeded: try littleEndian(1))))
-        case 1: return text(Int64(Int16(truncatingIfNeeded: try littleEndian(2))))
-        case 2: return text(Int64(Int32(truncatingIfNeeded: try littleEndian(4))))
+        case 0: return text(Int64(Int8(truncatingIfNeeded: try readLittleEndian(1))))
+        case 1: return text(Int64(Int16(truncatingIfNeeded: try readLittleEndian(2))))
+        case 2: return text(Int64(Int32(truncatingIfNeeded: try readLittleEndian(4))))
         case 3:
-            let packed = try length()
-            let size = try length()
+            let packed = try readLength()
+            let size = try readLength()
             guard !packed.isSpecial, !size.isSpecial, size.0 <= UInt64(stringMaximum) else {
                 throw DumpPayload.BadData()
             }
-            return ByteString(try CompactList.unpacked(Array(try raw(packed.0)), count: Int(size.0)))
+            return ByteString(
+                try RedisCompactEncodings.decompressLZF(Array(try readBytes(packed.0)), count: Int(size.0)))
         default: throw DumpPayload.BadData()
         }
     }
@@ -337,7 +344,7 @@ enum CRC64 {
         }
     }
 
-    static func of(_ bytes: ArraySlice<UInt8>) -> UInt64 {
+    static func checksum(_ bytes: ArraySlice<UInt8>) -> UInt64 {
         let table = table
         return bytes.reduce(UInt64(0)) { table[Int(UInt8(truncatingIfNeeded: $0) ^ $1)] ^ $0 >> 8 }
     }

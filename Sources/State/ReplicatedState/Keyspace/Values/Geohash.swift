@@ -44,17 +44,17 @@ struct Geohash: Equatable {
         let number =
             score < 0
             ? UInt64(bitPattern: score >= -0x1p63 ? Int64(score) : .min) : score < 0x1p64 ? UInt64(score) : 0
-        longitudeBits = Geohash.everySecond(number >> 1)
-        latitudeBits = Geohash.everySecond(number)
+        longitudeBits = Geohash.extractEvenBits(number >> 1)
+        latitudeBits = Geohash.extractEvenBits(number)
     }
 
-    var number: UInt64 { Geohash.spread(longitudeBits) << 1 | Geohash.spread(latitudeBits) }
+    var interleavedBits: UInt64 { Geohash.spreadBits(longitudeBits) << 1 | Geohash.spreadBits(latitudeBits) }
 
-    private static func spread(_ bits: UInt32) -> UInt64 {
+    private static func spreadBits(_ bits: UInt32) -> UInt64 {
         (0..<32).reduce(0) { $0 | UInt64(bits >> UInt32($1) & 1) << UInt64($1 * 2) }
     }
 
-    private static func everySecond(_ bits: UInt64) -> UInt32 {
+    private static func extractEvenBits(_ bits: UInt64) -> UInt32 {
         (0..<32).reduce(0) { $0 | UInt32(truncatingIfNeeded: bits >> UInt64($1 * 2) & 1) << UInt32($1) }
     }
 
@@ -74,7 +74,7 @@ struct Geohash: Equatable {
     var text: ByteString {
         let digits = Array("0123456789bcdefghjkmnpqrstuvwxyz".utf8)
         // Re-encode, because standard geohashes cover latitudes up to ±90°.
-        let number = Geohash(coordinates, latitudeMaximum: 90).number
+        let number = Geohash(coordinates, latitudeMaximum: 90).interleavedBits
         var text: [UInt8] = []
         for position: UInt64 in 0..<10 {
             let digit: UInt64 = (number >> (47 - position * 5)) & 31
@@ -120,7 +120,7 @@ extension Geohash.Coordinates {
     }
 
     /// Returns score ranges that cover `shape`. The range containing this point is first, as in Redis, and the rest are sorted.
-    func ranges(of shape: GeoShape) -> [Range<UInt64>] {
+    func scoreRanges(of shape: GeoShape) -> [Range<UInt64>] {
         let (width, height) = shape.size
         let tall = height / 2 / Self.earthRadius * (180 / Double.pi) + 1e-5
         let south = max(latitude - tall, -Geohash.latitudeMaximum)
@@ -129,7 +129,7 @@ extension Geohash.Coordinates {
         let shortest = Trigonometry.cosine(Self.radians(max(abs(south), abs(north))))
         let quarter = width / 4 / Self.earthRadius
         let sine = quarter < Double.pi / 2 ? Trigonometry.sine(quarter) / shortest : 1
-        let own = Geohash(self).number
+        let own = Geohash(self).interleavedBits
         var longitudes = [(-Geohash.longitudeMaximum, Geohash.longitudeMaximum)]
         if sine < 1 {
             let wide = 2 * Trigonometry.arcsine(sine) * (180 / Double.pi) + 1e-5
@@ -143,13 +143,13 @@ extension Geohash.Coordinates {
                 longitudes = [(west, east)]
             }
         }
-        return longitudes.flatMap { Self.squares($0.0, $0.1, south, north) }.sorted { one, two in
+        return longitudes.flatMap { Self.cellRanges($0.0, $0.1, south, north) }.sorted { one, two in
             if one.contains(own) != two.contains(own) { return one.contains(own) }
             return one.lowerBound < two.lowerBound
         }
     }
 
-    private static func squares(
+    private static func cellRanges(
         _ west: Double, _ east: Double, _ south: Double, _ north: Double
     ) -> [Range<UInt64>] {
         guard let low = Self(west, south).map({ Geohash($0) }),
@@ -166,7 +166,7 @@ extension Geohash.Coordinates {
         var ranges: [Range<UInt64>] = []
         for x in left >> shift...right >> shift {
             for y in bottom >> shift...top >> shift {
-                let first = Geohash(longitudeBits: x, latitudeBits: y).number << UInt64(shift * 2)
+                let first = Geohash(longitudeBits: x, latitudeBits: y).interleavedBits << UInt64(shift * 2)
                 ranges.append(first..<first + 1 << UInt64(shift * 2))
             }
         }
@@ -197,25 +197,25 @@ enum GeoShape {
 /// Replacements for the C library's trigonometric functions, for the range of angles that geohashes need.
 enum Trigonometry {
     /// Returns the sine of an angle between -2π and 2π.
-    static func sine(_ angle: Double) -> Double { value(angle, quarters: 0) }
-    static func cosine(_ angle: Double) -> Double { value(angle, quarters: 1) }
+    static func sine(_ angle: Double) -> Double { shiftedSine(angle, quarters: 0) }
+    static func cosine(_ angle: Double) -> Double { shiftedSine(angle, quarters: 1) }
 
     /// The sine of the angle plus this many quarter turns.
-    private static func value(_ angle: Double, quarters: Int) -> Double {
+    private static func shiftedSine(_ angle: Double, quarters: Int) -> Double {
         let turns = (angle / (Double.pi / 2)).rounded()
         // Subtract π/2 in two parts, to preserve precision near its multiples.
         var rest = angle.addingProduct(-turns, 1.5707963267948966)
         rest = rest.addingProduct(-turns, 6.123233995736766e-17)
         switch (Int(turns) + quarters) & 3 {
-        case 0: return series(rest, first: 1)
-        case 1: return series(rest, first: 0)
-        case 2: return -series(rest, first: 1)
-        default: return -series(rest, first: 0)
+        case 0: return taylorSeries(rest, first: 1)
+        case 1: return taylorSeries(rest, first: 0)
+        case 2: return -taylorSeries(rest, first: 1)
+        default: return -taylorSeries(rest, first: 0)
         }
     }
 
     /// The Taylor series for angles up to π/4: the sine starts at the first power, the cosine at the zeroth.
-    private static func series(_ x: Double, first: Int) -> Double {
+    private static func taylorSeries(_ x: Double, first: Int) -> Double {
         var sum = 0.0
         for power in stride(from: first + 18, through: first + 2, by: -2) {
             // Evaluate 1 − x²/((n−1)n) · (1 − …) from the innermost term outwards.

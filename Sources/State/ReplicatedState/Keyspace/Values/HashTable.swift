@@ -43,11 +43,11 @@ struct HashTable<Value> {
     static var pageMask: Int { 511 }
     /// The maximum number of entries for which insertion order is preserved.
     static var orderedMaximum: Int { 512 }
-    private static var searchedMaximum: Int { 8 }
+    private static var linearSearchMaximum: Int { 8 }
 
     var isEmpty: Bool { count == 0 }
     /// Whether the table is being rehashed, so that its entries are spread over two bucket arrays.
-    var isMoving: Bool { !oldBuckets.isEmpty }
+    var isRehashing: Bool { !oldBuckets.isEmpty }
 
     /// The entry at `index`, 0 ..< count.
     @inline(__always)
@@ -66,7 +66,7 @@ struct HashTable<Value> {
             guard count > 0 else { return nil }
             return pages[0].firstIndex { $0.hash == hash && $0.key == key }
         }
-        if isMoving {
+        if isRehashing {
             let bucket = Int(hash) & (oldBuckets.count &- 1)
             if bucket >= moved, let index = index(of: key, hash, from: oldBuckets[bucket]) { return index }
         }
@@ -99,7 +99,7 @@ struct HashTable<Value> {
     @discardableResult
     mutating func insert(_ key: ByteString, _ value: Value) -> Int {
         growIfFull()
-        step()
+        rehashStep()
         let index = count
         let hash = hash(key)
         if index & Self.pageMask == 0 {
@@ -138,7 +138,7 @@ struct HashTable<Value> {
 
     @discardableResult
     mutating func remove(at index: Int) -> Value {
-        step()
+        rehashStep()
         if !buckets.isEmpty { unlink(index) }
         let entry: Entry
         if count <= Self.orderedMaximum {
@@ -165,8 +165,8 @@ struct HashTable<Value> {
     mutating func removeAll() { self = HashTable(hash: hash) }
 
     /// Migrates up to `steps` non-empty buckets, if the table is being rehashed.
-    mutating func step(_ steps: Int = 1) {
-        guard isMoving else { return }
+    mutating func rehashStep(_ steps: Int = 1) {
+        guard isRehashing else { return }
         var left = steps
         // Limit the number of empty buckets visited too, because skipping them is cheap but not free.
         var empty = steps &* 10
@@ -206,7 +206,7 @@ struct HashTable<Value> {
 
     private mutating func replaceLink(to index: Int, by next: Int32) {
         let hash = Int(self[index].hash)
-        if isMoving {
+        if isRehashing {
             let bucket = hash & (oldBuckets.count &- 1)
             if bucket >= moved {
                 if Int(oldBuckets[bucket]) == index {
@@ -250,28 +250,28 @@ struct HashTable<Value> {
 
     private mutating func growIfFull() {
         if buckets.isEmpty {
-            guard count == Self.searchedMaximum else { return }
+            guard count == Self.linearSearchMaximum else { return }
             buckets = Buckets(repeating: -1, count: 16)
-            for index in 0..<count { linkFresh(index) }
+            for index in 0..<count { linkIntoBucket(index) }
         } else if count >= buckets.count, count < Int(Int32.max) / 4 {
             resize(to: buckets.count * 2)
         }
     }
 
     private mutating func shrinkIfSparse() {
-        guard !isMoving, buckets.count > 16, count < buckets.count / 8 else { return }
+        guard !isRehashing, buckets.count > 16, count < buckets.count / 8 else { return }
         resize(to: buckets.count / 2)
     }
 
     private mutating func resize(to size: Int) {
         // Finish the previous rehash before starting the next. Usually it is already complete.
-        while isMoving { step(1 << 10) }
+        while isRehashing { rehashStep(1 << 10) }
         oldBuckets = buckets
         moved = 0
         buckets = Buckets(repeating: -1, count: size)
     }
 
-    private mutating func linkFresh(_ index: Int) {
+    private mutating func linkIntoBucket(_ index: Int) {
         let bucket = Int(self[index].hash) & (buckets.count - 1)
         self[index].next = buckets[bucket]
         buckets[bucket] = Int32(truncatingIfNeeded: index)
@@ -285,25 +285,25 @@ struct HashTable<Value> {
             for index in 0..<count { visit(index) }
             return 0
         }
-        let small = isMoving && oldBuckets.count < buckets.count ? oldBuckets : buckets
+        let small = isRehashing && oldBuckets.count < buckets.count ? oldBuckets : buckets
         let smallMask = UInt64(small.count - 1)
         var cursor = cursor
-        guard isMoving else {
-            walk(buckets[Int(cursor & smallMask)], visit)
-            return HashTable.advanced(cursor, mask: smallMask)
+        guard isRehashing else {
+            visitChain(buckets[Int(cursor & smallMask)], visit)
+            return HashTable.nextCursor(cursor, mask: smallMask)
         }
         let large = oldBuckets.count < buckets.count ? buckets : oldBuckets
         let largeMask = UInt64(large.count - 1)
-        walk(small[Int(cursor & smallMask)], visit)
+        visitChain(small[Int(cursor & smallMask)], visit)
         // Visit all buckets of the larger array that correspond to this bucket of the smaller array.
         repeat {
-            walk(large[Int(cursor & largeMask)], visit)
-            cursor = HashTable.advanced(cursor, mask: largeMask)
+            visitChain(large[Int(cursor & largeMask)], visit)
+            cursor = HashTable.nextCursor(cursor, mask: largeMask)
         } while cursor & (smallMask ^ largeMask) != 0
         return cursor
     }
 
-    private func walk(_ head: Int32, _ visit: (Int) -> Void) {
+    private func visitChain(_ head: Int32, _ visit: (Int) -> Void) {
         var index = Int(head)
         while index >= 0 {
             visit(index)
@@ -312,11 +312,11 @@ struct HashTable<Value> {
     }
 
     /// Adds one to the cursor's bits in reverse order.
-    private static func advanced(_ cursor: UInt64, mask: UInt64) -> UInt64 {
-        reversed(reversed(cursor | ~mask) &+ 1)
+    private static func nextCursor(_ cursor: UInt64, mask: UInt64) -> UInt64 {
+        reversedBits(reversedBits(cursor | ~mask) &+ 1)
     }
 
-    private static func reversed(_ word: UInt64) -> UInt64 {
+    private static func reversedBits(_ word: UInt64) -> UInt64 {
         var word = word.byteSwapped
         word = (word >> 4 & 0x0F0F_0F0F_0F0F_0F0F) | (word & 0x0F0F_0F0F_0F0F_0F0F) << 4
         word = (word >> 2 & 0x3333_3333_3333_3333) | (word & 0x3333_3333_3333_3333) << 2

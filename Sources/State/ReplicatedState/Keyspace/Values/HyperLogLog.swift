@@ -39,12 +39,12 @@ struct HyperLogLog {
     var isDense: Bool { bytes[4] == 0 }
 
     /// The cached count in the header, if it is valid.
-    var rememberedCount: UInt64? {
+    var cachedCount: UInt64? {
         guard bytes[15] & 0x80 == 0 else { return nil }
         return (8..<16).reversed().reduce(0) { $0 << 8 | UInt64(bytes[$1]) }
     }
 
-    mutating func forgetCount() { bytes[15] |= 0x80 }
+    mutating func invalidateCachedCount() { bytes[15] |= 0x80 }
 
     // MARK: Adding
 
@@ -53,14 +53,16 @@ struct HyperLogLog {
         let hash = element.withUnsafeBytes(HyperLogLog.hash)
         let rest = hash >> 14 | 1 << UInt64(HyperLogLog.rankBits)
         let rank = UInt8(rest.trailingZeroBitCount + 1)
-        return try raise(Int(hash & 0x3FFF), to: rank, sparseMaximum: sparseMaximum)
+        return try raiseRegister(Int(hash & 0x3FFF), to: rank, sparseMaximum: sparseMaximum)
     }
 
     /// Raises a register to at least `value`, 1 ... 63.
-    mutating func raise(_ register: Int, to value: UInt8, sparseMaximum: Int) throws(Corrupted) -> Bool {
+    mutating func raiseRegister(_ register: Int, to value: UInt8, sparseMaximum: Int) throws(Corrupted)
+        -> Bool
+    {
         if !isDense {
             if let isChanged = try raiseSparse(register, to: value, sparseMaximum) { return isChanged }
-            try becomeDense()
+            try convertToDense()
         }
         guard HyperLogLog.register(register, of: bytes) < value else { return false }
         HyperLogLog.set(register, to: value, of: &bytes)
@@ -145,7 +147,7 @@ struct HyperLogLog {
                 let isCut = position + run.width > bytes.count
                 bytes.replaceSubrange(position..<min(position + run.width, bytes.count), with: spelled)
                 if isCut { bytes.removeLast() }
-                join(from: before ?? HyperLogLog.headerBytes)
+                mergeAdjacentRuns(from: before ?? HyperLogLog.headerBytes)
                 return true
             }
             before = position
@@ -156,7 +158,7 @@ struct HyperLogLog {
     }
 
     /// Merges adjacent runs of equal value that fit in one run, examining at most five positions.
-    private mutating func join(from start: Int) {
+    private mutating func mergeAdjacentRuns(from start: Int) {
         var position = start
         for _ in 0..<5 where position < bytes.count {
             let run = Run(bytes, at: position)
@@ -172,7 +174,7 @@ struct HyperLogLog {
         }
     }
 
-    mutating func becomeDense() throws(Corrupted) {
+    mutating func convertToDense() throws(Corrupted) {
         if isDense { return }
         var values = [UInt8](repeating: 0, count: HyperLogLog.registers)
         try merge(into: &values)
@@ -217,7 +219,7 @@ struct HyperLogLog {
     }
 
     /// Returns the runs of the sparse encoding in the text format of PFDEBUG DECODE.
-    func decoded() -> String {
+    func sparseRunsDescription() -> String {
         runs().map { run in
             run.value > 0 ? "v:\(run.value),\(run.count)" : "\(run.width == 1 ? "z" : "Z"):\(run.count)"
         }.joined(separator: " ")

@@ -2,7 +2,7 @@
 enum SHA {
     static func sha1(_ message: [UInt8]) -> [UInt8] {
         digest(message, [0x6745_2301, 0xEFCD_AB89, 0x98BA_DCFE, 0x1032_5476, 0xC3D2_E1F0]) { h, w in
-            for t in 16..<80 { w.append(right(w[t - 3] ^ w[t - 8] ^ w[t - 14] ^ w[t - 16], 31)) }
+            for t in 16..<80 { w.append(rotateRight(w[t - 3] ^ w[t - 8] ^ w[t - 14] ^ w[t - 16], 31)) }
             var (a, b, c, d, e) = (h[0], h[1], h[2], h[3], h[4])
             for t in 0..<80 {
                 let (f, k): (UInt32, UInt32) =
@@ -12,10 +12,10 @@ enum SHA {
                     case ..<60: (b & c | b & d | c & d, 0x8F1B_BCDC)
                     default: (b ^ c ^ d, 0xCA62_C1D6)
                     }
-                let next = right(a, 27) &+ f &+ e &+ k &+ w[t]
+                let next = rotateRight(a, 27) &+ f &+ e &+ k &+ w[t]
                 e = d
                 d = c
-                c = right(b, 2)
+                c = rotateRight(b, 2)
                 b = a
                 a = next
             }
@@ -26,15 +26,15 @@ enum SHA {
     static func sha256(_ message: [UInt8]) -> [UInt8] {
         digest(message, squareRoots) { h, w in
             for t in 16..<64 {
-                let early: UInt32 = right(w[t - 15], 7) ^ right(w[t - 15], 18) ^ (w[t - 15] >> 3)
-                let late: UInt32 = right(w[t - 2], 17) ^ right(w[t - 2], 19) ^ (w[t - 2] >> 10)
+                let early: UInt32 = rotateRight(w[t - 15], 7) ^ rotateRight(w[t - 15], 18) ^ (w[t - 15] >> 3)
+                let late: UInt32 = rotateRight(w[t - 2], 17) ^ rotateRight(w[t - 2], 19) ^ (w[t - 2] >> 10)
                 w.append(w[t - 16] &+ early &+ w[t - 7] &+ late)
             }
             var (a, b, c, d, e, f, g, last) = (h[0], h[1], h[2], h[3], h[4], h[5], h[6], h[7])
             for t in 0..<64 {
                 let (choice, majority): (UInt32, UInt32) = (e & f ^ ~e & g, a & b ^ a & c ^ b & c)
-                let first: UInt32 = last &+ mixed(e, 6, 11, 25) &+ choice &+ cubeRoots[t] &+ w[t]
-                let second: UInt32 = mixed(a, 2, 13, 22) &+ majority
+                let first: UInt32 = last &+ xorOfRotations(e, 6, 11, 25) &+ choice &+ cubeRoots[t] &+ w[t]
+                let second: UInt32 = xorOfRotations(a, 2, 13, 22) &+ majority
                 (last, g, f, e, d, c, b, a) = (g, f, e, d &+ first, c, b, a, first &+ second)
             }
             return [a, b, c, d, e, f, g, last]
@@ -60,12 +60,12 @@ enum SHA {
         return h.flatMap { word in [24, 16, 8, 0].map { UInt8(truncatingIfNeeded: word >> UInt32($0)) } }
     }
 
-    private static func right(_ word: UInt32, _ count: UInt32) -> UInt32 {
+    private static func rotateRight(_ word: UInt32, _ count: UInt32) -> UInt32 {
         word >> count | word << (32 - count)
     }
 
-    private static func mixed(_ word: UInt32, _ a: UInt32, _ b: UInt32, _ c: UInt32) -> UInt32 {
-        right(word, a) ^ right(word, b) ^ right(word, c)
+    private static func xorOfRotations(_ word: UInt32, _ a: UInt32, _ b: UInt32, _ c: UInt32) -> UInt32 {
+        rotateRight(word, a) ^ rotateRight(word, b) ^ rotateRight(word, c)
     }
 
     // The constants of SHA-256: the first 32 bits of the fractions of the roots of the first primes.

@@ -159,18 +159,18 @@ struct ScoreTree: Sendable {
         if left == 0 { return right }
         if right == 0 { return left }
         var least: Int32 = 0
-        let rest = withoutLeast(right, &least)
+        let rest = removingMinimum(right, &least)
         nodes[Int(least)].left = left
         nodes[Int(least)].right = rest
         return balanced(least)
     }
 
-    private mutating func withoutLeast(_ node: Int32, _ least: inout Int32) -> Int32 {
+    private mutating func removingMinimum(_ node: Int32, _ least: inout Int32) -> Int32 {
         guard nodes[Int(node)].left != 0 else {
             least = node
             return nodes[Int(node)].right
         }
-        let child = withoutLeast(nodes[Int(node)].left, &least)
+        let child = removingMinimum(nodes[Int(node)].left, &least)
         nodes[Int(node)].left = child
         return balanced(node)
     }
@@ -183,39 +183,39 @@ struct ScoreTree: Sendable {
         let right = nodes[index].right
         if weight(right) > 3 * weight(left) {
             if weight(nodes[Int(right)].left) >= 2 * weight(nodes[Int(right)].right) {
-                nodes[index].right = turnedRight(right)
+                nodes[index].right = rotateRight(right)
             }
-            return turnedLeft(node)
+            return rotateLeft(node)
         }
         if weight(left) > 3 * weight(right) {
             if weight(nodes[Int(left)].right) >= 2 * weight(nodes[Int(left)].left) {
-                nodes[index].left = turnedLeft(left)
+                nodes[index].left = rotateLeft(left)
             }
-            return turnedRight(node)
+            return rotateRight(node)
         }
-        measure(node)
+        updateSize(node)
         return node
     }
 
-    private mutating func turnedLeft(_ node: Int32) -> Int32 {
+    private mutating func rotateLeft(_ node: Int32) -> Int32 {
         let right = nodes[Int(node)].right
         nodes[Int(node)].right = nodes[Int(right)].left
         nodes[Int(right)].left = node
-        measure(node)
-        measure(right)
+        updateSize(node)
+        updateSize(right)
         return right
     }
 
-    private mutating func turnedRight(_ node: Int32) -> Int32 {
+    private mutating func rotateRight(_ node: Int32) -> Int32 {
         let left = nodes[Int(node)].left
         nodes[Int(node)].left = nodes[Int(left)].right
         nodes[Int(left)].right = node
-        measure(node)
-        measure(left)
+        updateSize(node)
+        updateSize(left)
         return left
     }
 
-    private mutating func measure(_ node: Int32) {
+    private mutating func updateSize(_ node: Int32) {
         let index = Int(node)
         nodes[index].size = nodes[Int(nodes[index].left)].size + nodes[Int(nodes[index].right)].size + 1
     }

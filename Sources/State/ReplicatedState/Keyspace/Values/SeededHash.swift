@@ -86,7 +86,7 @@ package struct CommandRandom: Sendable {
     }
 
     /// Returns a random integer in 0 ..< limit. `limit` must be positive.
-    mutating func below(_ limit: Int) -> Int {
+    mutating func nextInt(_ limit: Int) -> Int {
         Int(truncatingIfNeeded: next().multipliedFullWidth(by: UInt64(limit)).high)
     }
 }

@@ -83,7 +83,7 @@ final class StreamGroup {
         256 + consumerBytes + deliveries.count * (240 + name.count) + done.count * (48 + name.count)
     }
 
-    func isDue(_ entry: StreamObject.Entry) -> Bool {
+    func needsDelivery(_ entry: StreamObject.Entry) -> Bool {
         guard entry.id > start else { return false }
         let delivered = deliveries[entry.id]?.fingerprint ?? 0
         let finished = done[entry.id] ?? 0
@@ -103,8 +103,8 @@ final class StreamGroup {
     }
 
     /// Returns all records of the group or, if `removing` is true, the records that remove them.
-    func records(removing: Bool = false) -> [GroupRecord] {
-        var all: [GroupRecord] = starts.map { .start($0.id, read: removing ? nil : $0.read) }
+    func records(removing: Bool = false) -> [ConsumerGroupRecord] {
+        var all: [ConsumerGroupRecord] = starts.map { .start($0.id, read: removing ? nil : $0.read) }
         if let progress { all.append(.progress(removing ? nil : progress)) }
         for (name, consumer) in sortedConsumers where consumer.seen != nil {
             all.append(.consumer(name, seen: removing ? nil : consumer.seen))
@@ -116,7 +116,7 @@ final class StreamGroup {
 
     // MARK: Applying records
 
-    func apply(_ record: GroupRecord) {
+    func apply(_ record: ConsumerGroupRecord) {
         switch record {
         case .start(let id, let read):
             if id < start { searchFrom = .least }
@@ -124,24 +124,24 @@ final class StreamGroup {
             guard let read else { return }
             starts.insert(Position(id: id, read: read), at: starts.count { $0.id < id })
         case .progress(let position): progress = position
-        case .consumer(let name, let seen): change(name) { $0.seen = seen }
-        case .delivery(let id, let delivery): change(id) { deliveries[id] = delivery }
-        case .done(let id, let fingerprint): change(id) { done[id] = fingerprint }
+        case .consumer(let name, let seen): update(name) { $0.seen = seen }
+        case .delivery(let id, let delivery): update(id) { deliveries[id] = delivery }
+        case .done(let id, let fingerprint): update(id) { done[id] = fingerprint }
         }
     }
 
     /// Runs `body`, which changes the records of entry `id`, and then updates the pending lists to match.
-    private func change(_ id: EntryID, _ body: () -> Void) {
+    private func update(_ id: EntryID, _ body: () -> Void) {
         let before = delivery(of: id)?.consumer
         body()
         highestRecorded = max(highestRecorded, id)
         let after = delivery(of: id)?.consumer
         guard before != after else { return }
-        if let before { change(before) { $0.pending.remove(id) } } else { pending.insert(id) }
-        if let after { change(after) { $0.pending.insert(id) } } else { pending.remove(id) }
+        if let before { update(before) { $0.pending.remove(id) } } else { pending.insert(id) }
+        if let after { update(after) { $0.pending.insert(id) } } else { pending.remove(id) }
     }
 
-    private func change(_ name: ByteString, _ body: (inout Consumer) -> Void) {
+    private func update(_ name: ByteString, _ body: (inout Consumer) -> Void) {
         let count = consumers.count
         // Remove the consumer from the dictionary first, to avoid a copy-on-write copy of its pending list.
         var consumer = consumers.removeValue(forKey: name) ?? Consumer()
@@ -175,28 +175,28 @@ struct EntryIDs {
 
 extension StreamObject {
     /// Returns the indices of the first `most` entries that the group has yet to deliver.
-    func due(for group: StreamGroup, atMost most: Int) -> [Int] {
+    func undeliveredIndices(for group: StreamGroup, atMost most: Int) -> [Int] {
         guard let behind = group.start.next else { return [] }
         var found: [Int] = []
         var position = position(of: max(behind, group.searchFrom))
         while position < count, found.count < most {
             if found.isEmpty { group.searchFrom = self[position].id }
-            if group.isDue(self[position]) { found.append(position) }
+            if group.needsDelivery(self[position]) { found.append(position) }
             position += 1
         }
         return found
     }
 
     /// Returns the number of entries that the group has yet to deliver.
-    func countDue(for group: StreamGroup) -> Int {
-        guard let first = due(for: group, atMost: 1).first else { return 0 }
+    func undeliveredCount(for group: StreamGroup) -> Int {
+        guard let first = undeliveredIndices(for: group, atMost: 1).first else { return 0 }
         let unrecorded = max(group.highestRecorded.next.map(position) ?? count, first)
-        return (first..<unrecorded).count { group.isDue(self[$0]) } + count - unrecorded
+        return (first..<unrecorded).count { group.needsDelivery(self[$0]) } + count - unrecorded
     }
 
     /// Returns the number of entries added to the stream up to `id`, or `Position.unknown` if that can't be determined.
     func countAdded(through id: EntryID) -> Int64 {
-        if added == 0 || id == last || count == 0 && id < last { return added }
+        if totalAddedCount == 0 || id == last || count == 0 && id < last { return totalAddedCount }
         guard id < last, highestDeleted == .least || highestDeleted < self[0].id, id <= self[0].id else {
             return StreamGroup.Position.unknown
         }
@@ -210,10 +210,10 @@ extension StreamObject {
 
     /// Returns the number of entries that the group has yet to read, computed from the counters, or nil if it can't be determined.
     func lag(of group: StreamGroup) -> Int64? {
-        guard added != 0 else { return 0 }
+        guard totalAddedCount != 0 else { return 0 }
         let position = group.position
         let isCounted = position.read != StreamGroup.Position.unknown && !hasGap(from: position.id)
         let read = isCounted ? position.read : countAdded(through: position.id)
-        return read == StreamGroup.Position.unknown ? nil : added &- read
+        return read == StreamGroup.Position.unknown ? nil : totalAddedCount &- read
     }
 }

@@ -26,7 +26,7 @@ package struct EntryID: Hashable, Comparable, Sendable {
     /// The stored form of the ID: sixteen bytes that sort in ID order.
     package var bytes: ByteString {
         var writer = CompactWriter()
-        writer.id(self)
+        writer.writeEntryID(self)
         return ByteString(writer.bytes)
     }
 
@@ -94,7 +94,7 @@ final class StreamObject {
 
     var count: Int { entries.count - start }
     /// The total number of entries ever added to the stream.
-    var added: Int64 { removed &+ Int64(count) }
+    var totalAddedCount: Int64 { removed &+ Int64(count) }
 
     subscript(index: Int) -> Entry { entries[start + index] }
 
@@ -154,14 +154,14 @@ final class StreamObject {
     }
 
     /// Sets the last ID explicitly. If an entry has a higher ID, that ID applies instead.
-    func setLast(_ id: EntryID) {
+    func setLastID(_ id: EntryID) {
         said = id
-        settleLast()
+        recomputeLastID()
     }
 
     /// Recomputes the last id from the explicit one and the last entry. Removed entries don't count, since that would depend on
     /// the order in which replicas received them.
-    func settleLast() { last = count > 0 ? max(said, self[count - 1].id) : said }
+    func recomputeLastID() { last = count > 0 ? max(said, self[count - 1].id) : said }
 
     // MARK: Consumer groups
 
@@ -169,14 +169,14 @@ final class StreamObject {
 
     var sortedGroups: [StreamGroup] { groups.values.sorted { $0.name < $1.name } }
 
-    func apply(_ record: GroupRecord, to name: ByteString) {
+    func apply(_ record: ConsumerGroupRecord, to name: ByteString) {
         let known = groups[name]
         let group = known ?? StreamGroup(name: name)
         footprint -= known?.footprint ?? 0
         group.apply(record)
         switch record {
         case .delivery(let id, _) where id < group.searchFrom, .done(let id, _) where id < group.searchFrom:
-            if let entry = entry(id), group.isDue(entry) { group.searchFrom = id }
+            if let entry = entry(id), group.needsDelivery(entry) { group.searchFrom = id }
         default: break
         }
         if group.isEmpty { groups[name] = nil } else { footprint += group.footprint }
@@ -188,30 +188,30 @@ final class StreamObject {
     /// The name of the record that stores `removed` and `highestDeleted`.
     static let removalsName: ByteString = "-"
 
-    func removals(of key: ByteString) -> Mutation {
+    func removalCountersMutation(of key: ByteString) -> Mutation {
         var writer = CompactWriter()
-        writer.id(highestDeleted)
+        writer.writeEntryID(highestDeleted)
         writer.signed(removed)
         return .setEntry(key, id: StreamObject.removalsName, ByteString(writer.bytes))
     }
 
-    func setRemovals(_ value: ByteString?) {
+    func loadRemovalCounters(_ value: ByteString?) {
         var reader = CompactReader(value?.bytes ?? [])
-        highestDeleted = (try? reader.id()) ?? .least
+        highestDeleted = (try? reader.readEntryID()) ?? .least
         removed = (try? reader.signed()) ?? 0
     }
 
     /// The mutations that recreate the stream, except for its entries.
-    func beyondEntries(of key: ByteString) -> [Mutation] {
+    func metadataMutations(of key: ByteString) -> [Mutation] {
         var all: [Mutation] = [.setEntry(key, id: EntryID.least.bytes, last.bytes)]
-        if removed != 0 || highestDeleted != .least { all.append(removals(of: key)) }
+        if removed != 0 || highestDeleted != .least { all.append(removalCountersMutation(of: key)) }
         for group in sortedGroups { all += group.records().map { $0.mutation(of: key, group.name) } }
         return all
     }
 }
 
 /// Encodes an entry's fields and values as a single byte string, as used in mutations and by replicas.
-enum StreamWords {
+enum StreamEntryCoding {
     static func packed(_ words: [ByteString]) -> ByteString {
         var writer = CompactWriter()
         for word in words { writer.string(word) }

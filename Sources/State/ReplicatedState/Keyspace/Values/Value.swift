@@ -10,7 +10,7 @@ enum Value {
     case list(ListObject)
     case hash(HashObject)
     case set(SetObject)
-    case sorted(SortedObject)
+    case sorted(SortedSetObject)
     case stream(StreamObject)
 
     /// Creates a string value, using the integer representation if the string is a canonical decimal integer.
@@ -86,7 +86,7 @@ enum Value {
     }
 
     /// The number of elements in the value, as a measure of the work of freeing or copying it.
-    var pieces: Int {
+    var storedElementCount: Int {
         switch self {
         case .integer, .text, .raw: 1
         case .list(let list): list.ring.count
@@ -99,7 +99,7 @@ enum Value {
     }
 
     /// The number of elements available to blocked clients.
-    var elements: Int {
+    var servableElementCount: Int {
         switch self {
         case .integer, .text, .raw, .hash, .set: 0
         case .list(let list): list.ring.count
@@ -115,14 +115,14 @@ enum Value {
         case .list(let list): .list(ListObject(copying: list))
         case .hash(let hash): .hash(HashObject(copying: hash))
         case .set(let set): .set(SetObject(copying: set))
-        case .sorted(let sorted): .sorted(SortedObject(copying: sorted))
+        case .sorted(let sorted): .sorted(SortedSetObject(copying: sorted))
         case .stream(let stream): .stream(StreamObject(copying: stream))
         }
     }
 }
 
 final class ListObject {
-    var ring = Ring()
+    var ring = PagedDeque()
 
     init() {}
     init(copying other: ListObject) { ring = other.ring }
@@ -163,7 +163,7 @@ final class HashObject {
         return true
     }
 
-    func step() { table.step(16) }
+    func rehashStep() { table.rehashStep(16) }
 }
 
 final class SetObject {
@@ -194,10 +194,10 @@ final class SetObject {
                 let (position, found) = SetObject.find(number, in: integers)
                 if found { return false }
                 self.integers!.insert(number, at: position)
-                if integers.count + 1 > limits.setIntsetEntries { convert() }
+                if integers.count + 1 > limits.setIntsetEntries { convertToHashTable() }
                 return true
             }
-            convert()
+            convertToHashTable()
         }
         guard table.index(of: member) == nil else { return false }
         table.insert(member, ())
@@ -220,21 +220,21 @@ final class SetObject {
         return table[index].key
     }
 
-    func visit<Failure>(_ body: (ByteString) throws(Failure) -> Void) throws(Failure) {
+    func forEachMember<Failure>(_ body: (ByteString) throws(Failure) -> Void) throws(Failure) {
         for index in 0..<count { try body(self[index]) }
     }
 
     func scan(_ cursor: UInt64, _ visit: (ByteString) -> Void) -> UInt64 {
         guard integers == nil else {
-            self.visit(visit)
+            self.forEachMember(visit)
             return 0
         }
-        table.step(16)
+        table.rehashStep(16)
         return table.scan(cursor) { visit(table[$0].key) }
     }
 
     /// Converts the set from the compact intset encoding to a hash table.
-    func convert() {
+    func convertToHashTable() {
         guard let numbers = integers else { return }
         for number in numbers { table.insert(ByteString(DecimalText.bytes(of: number)), ()) }
         integers = nil
@@ -251,14 +251,14 @@ final class SetObject {
     }
 }
 
-final class SortedObject {
+final class SortedSetObject {
     private(set) var table: HashTable<Double>
     private(set) var tree = ScoreTree()
     var isListpack = true
 
     init(hash: SeededHash) { table = HashTable(hash: hash) }
 
-    init(copying other: SortedObject) {
+    init(copying other: SortedSetObject) {
         table = other.table
         tree = other.tree
         isListpack = other.isListpack
@@ -295,7 +295,7 @@ final class SortedObject {
     }
 
     /// Switches to the listpack encoding, if the set is small enough.
-    func pack(_ limits: KeyspaceSettings) {
+    func convertToListpackIfSmall(_ limits: KeyspaceSettings) {
         guard !isListpack, count <= limits.sortedListpackEntries else { return }
         for index in 0..<count where table[index].key.count > limits.sortedListpackValue { return }
         isListpack = true
@@ -312,7 +312,7 @@ final class SortedObject {
         return true
     }
 
-    func step() { table.step(16) }
+    func rehashStep() { table.rehashStep(16) }
 }
 
 /// The settings of value encodings and limits that CONFIG SET can change.
@@ -363,7 +363,7 @@ extension ByteString {
     var text: String { withUnsafeBytes { String(decoding: $0, as: UTF8.self) } }
 
     /// Returns whether the bytes equal `word`, ignoring case. `word` must be lower-case ASCII.
-    func isWord(_ word: StaticString) -> Bool {
+    func equalsKeyword(_ word: StaticString) -> Bool {
         guard count == word.utf8CodeUnitCount else { return false }
         let other = UnsafeBufferPointer(start: word.utf8Start, count: word.utf8CodeUnitCount)
         return withUnsafeBytes { bytes in

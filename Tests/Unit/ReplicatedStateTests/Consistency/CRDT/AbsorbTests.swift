@@ -6,12 +6,12 @@ import Testing
 @Suite("Strings that are absorbed during a turn") struct AbsorbTests {
     /// A turn's changes, mostly plain strings, among few keys.
     private static func turn(_ dice: inout CommandRandom) -> [Mutation] {
-        (0..<dice.below(24)).map { _ in
-            let key = ByteString("key\(dice.below(6))")
-            let value = ByteString(String(repeating: "v", count: dice.below(200)))
-            return switch dice.below(10) {
+        (0..<dice.nextInt(24)).map { _ in
+            let key = ByteString("key\(dice.nextInt(6))")
+            let value = ByteString(String(repeating: "v", count: dice.nextInt(200)))
+            return switch dice.nextInt(10) {
             case 0: .delete(key)
-            case 1: .setExpiry(key, WallTime(milliseconds: Int64(2_000_000 + dice.below(9))))
+            case 1: .setExpiry(key, WallTime(milliseconds: Int64(2_000_000 + dice.nextInt(9))))
             case 2: .deleteAll
             default: .setString(key, value)
             }
@@ -30,7 +30,7 @@ import Testing
             var waiting: [Mutation] = []
             for change in changes {
                 waiting.append(change)
-                if dice.below(3) == 0 { early.store.absorb(&waiting, at: early.time) }
+                if dice.nextInt(3) == 0 { early.store.stagePlainStrings(&waiting, at: early.time) }
             }
             let isSeen = early.store.version == late.store.version
             #expect(isSeen, "what is absorbed is unseen until the commit")
@@ -50,7 +50,7 @@ import Testing
         var replica = ModelReplica(1)
         let value = ByteString([UInt8](repeating: 1, count: 1 << 19))
         var waiting: [Mutation] = (0..<3).map { .setString(ByteString("key\($0)"), value) }
-        replica.store.absorb(&waiting, at: replica.time)
+        replica.store.stagePlainStrings(&waiting, at: replica.time)
         #expect(waiting.map(\.key) == ["key1", "key2"])
         let isAny = replica.store.commit(waiting[...], at: replica.time)
         #expect(isAny && replica.store.keyCount == 3)
@@ -60,9 +60,9 @@ import Testing
     func keepTheirOrder() {
         var replica = ModelReplica(1)
         var waiting: [Mutation] = [.setString("a", "1"), .delete("a"), .setString("a", "2")]
-        replica.store.absorb(&waiting, at: replica.time)
+        replica.store.stagePlainStrings(&waiting, at: replica.time)
         #expect(waiting == [.delete("a"), .setString("a", "2")])
-        replica.store.absorb(&waiting, at: replica.time)
+        replica.store.stagePlainStrings(&waiting, at: replica.time)
         #expect(waiting.count == 2)
     }
 }

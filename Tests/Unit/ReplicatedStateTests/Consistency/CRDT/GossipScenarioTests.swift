@@ -78,7 +78,7 @@ private struct GossipScenario {
             let store = network.replicas[index].store
             for name in store.replicas.names
             where departed.contains(name.hash) && store.counter(of: name) == 0 {
-                network.replicas[index].store.leave(name.hash)
+                network.replicas[index].store.removeReplica(name.hash)
             }
         }
     }
@@ -103,7 +103,9 @@ private struct GossipScenario {
             for _ in 0..<10 { tick() }
         }
         guard !refused.isEmpty else { return }
-        for hash in departed.sorted() { for index in 0..<4 { network.replicas[index].store.leave(hash) } }
+        for hash in departed.sorted() {
+            for index in 0..<4 { network.replicas[index].store.removeReplica(hash) }
+        }
         settle(seconds: 60)
     }
 
@@ -168,7 +170,7 @@ private struct GossipScenario {
         newcomers += 1
         network.replace(index, ModelReplica(1_000 + newcomers))
         disks[index] = try network.snapshot(index)
-        for other in 0..<4 where other != index { network.replicas[other].store.leave(left) }
+        for other in 0..<4 where other != index { network.replicas[other].store.removeReplica(left) }
         forgetLost()
     }
 
@@ -200,12 +202,13 @@ extension ModelReplica {
     /// The replica that `mesh state import --anew` makes of this one, after its first start.
     fileprivate func reimported(as name: [UInt8]) throws -> ModelReplica {
         let group: StateGroup = try #require(StateGroup(name))
-        let contents = StateContents(showing: store.shown(), group: group, as: name, at: time, seed: 5)
+        let contents = StateContents(
+            showing: store.visibleContents(), group: group, as: name, at: time, seed: 5)
         var replica = ModelReplica(ReplicaID(naming: name, epoch: 2).hash, epoch: 2)
         for record in contents.records where record.type == StateReplica.RecordType.delta {
             replica.keyspace.apply(try replica.store.join(encoded: record.payload, at: time))
         }
-        replica.store.restored()
+        replica.store.finishRestoring()
         return replica
     }
 }

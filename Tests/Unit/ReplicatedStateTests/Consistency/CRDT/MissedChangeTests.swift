@@ -34,14 +34,14 @@ struct MissedChangeTests {
         for index in 0..<4 where memory == .forgotten { network.replicas[index].store.retiredMaximum = 1 }
         network.pass(seconds: 1)
         network.write(0, .delete("deleted"))
-        for _ in 0..<10 where memory != .sealed || !network.replicas[0].store.hasAll(of: Self.origin) {
+        for _ in 0..<10 where memory != .sealed || !network.replicas[0].store.hasAllChanges(of: Self.origin) {
             network.deliver()
             network.tick(deliverAll: false)
         }
         let sealer: ReplicatedStore = network.replicas[0].store
-        try #require(sealer.hasAll(of: Self.origin))
+        try #require(sealer.hasAllChanges(of: Self.origin))
         try #require(sealer.isForgotten(Self.origin) == (memory == .forgotten))
-        try #require(sealer.openSeals.isEmpty == (memory != .sealed))
+        try #require(sealer.unacknowledgedSeals.isEmpty == (memory != .sealed))
         return network
     }
 
@@ -62,7 +62,7 @@ struct MissedChangeTests {
         let network: ModelNetwork = try history(.retired, late: [.setString("late", "v")])
         var store: ReplicatedStore = ModelReplica(9).store
         _ = try store.merge(try network.snapshot(0), at: network.replicas[0].time)
-        #expect(store.hasAll(of: Self.origin) && store.openSeals.isEmpty)
+        #expect(store.hasAllChanges(of: Self.origin) && store.unacknowledgedSeals.isEmpty)
         #expect(store.counter(of: store.replica) == 0)
     }
 
@@ -84,7 +84,7 @@ struct MissedChangeTests {
         for replica in network.replicas {
             #expect(replica.keyspace.string("late") == "v" && replica.keyspace.string("sum") == "3")
         }
-        let report = DoubtfulValues(origin: Self.origin, keyCount: 2, keys: ["late", "sum"])
+        let report = PossiblyDeletedValues(origin: Self.origin, keyCount: 2, keys: ["late", "sum"])
         #expect(network.doubtful == (memory == .forgotten ? [report] : []))
     }
 
@@ -106,10 +106,10 @@ struct MissedChangeTests {
     func restart(_ memory: Memory) throws {
         var network: ModelNetwork = try history(memory, late: [.setString("late", "v")])
         network.parts = [0, 0, 0, 0]
-        for _ in 0..<2_000 where !network.replicas[2].store.hasAll(of: Self.origin) {
+        for _ in 0..<2_000 where !network.replicas[2].store.hasAllChanges(of: Self.origin) {
             if network.messages.isEmpty { network.tick(deliverAll: false) } else { network.deliver(1) }
         }
-        try #require(network.replicas[2].store.hasAll(of: Self.origin))
+        try #require(network.replicas[2].store.hasAllChanges(of: Self.origin))
         try network.restart(2)
         heal(&network)
         #expect(network.replicas.allSatisfy { $0.keyspace.string("late") == "v" })
@@ -124,7 +124,7 @@ struct MissedChangeTests {
         try network.restart(2)
         let store: ReplicatedStore = network.replicas[2].store
         let restored: Int = try #require(store.replicas.position(of: Self.origin))
-        #expect(store.standings[restored].end(seen: store.seen[restored])?.counter == agreed)
+        #expect(store.standings[restored].agreedEnd(seen: store.seen[restored])?.counter == agreed)
         let digest = GossipMessage.digest(network.gossips[2].digest(store))
         #expect(try GossipMessage(encoded: digest.encoded()) == digest)
     }

@@ -21,7 +21,7 @@ struct RenewedStateTests {
         for record in contents.records where record.type == StateReplica.RecordType.delta {
             replica.keyspace.apply(try replica.store.join(encoded: record.payload, at: now))
         }
-        replica.store.restored()
+        replica.store.finishRestoring()
         return replica
     }
 
@@ -37,7 +37,7 @@ struct RenewedStateTests {
         for round in 0..<40 {
             let left = network.replicas[3].store.replica.hash
             network.replace(3, ModelReplica(UInt64(100 + round)))
-            network.replicas[0].store.leave(left)
+            network.replicas[0].store.removeReplica(left)
             network.tick()
             network.write(3, .setString("x", ByteString("\(round)")))
             for _ in 0..<5 { network.tick() }
@@ -50,12 +50,12 @@ struct RenewedStateTests {
         #expect(network.refusals.contains(.join(.gone(old.store.replica))))
         #expect(network.replicas[0].keyspace.string("own") == nil)
 
-        let shown = network.replicas[3].store.shown()
+        let shown = network.replicas[3].store.visibleContents()
         let renewed = try contents(network.replicas[3].store).reimported(
             as: RenewedStateTests.name, at: network.replicas[3].time, seed: 5)
         network.refusals = []
         network.replace(3, try replica(renewed, at: network.replicas[3].time))
-        #expect(network.replicas[3].store.shown() == shown)
+        #expect(network.replicas[3].store.visibleContents() == shown)
         for _ in 0..<8 { network.tick() }
         let isConverged = network.isConverged
         #expect(isConverged && network.refusals == [])
@@ -84,7 +84,7 @@ struct RenewedStateTests {
         network.write(
             1, .setString("own", "kept"), .addToString("n", 1), .insertElements("t", index: 0, ["u"]))
         let left = network.replicas[1].store
-        network.replicas[0].store.leave(left.replica.hash)
+        network.replicas[0].store.removeReplica(left.replica.hash)
         for _ in 0..<6 { network.tick() }
         network.write(0, .setString("s", "new"), .addToString("n", 5))
         network.deliver()

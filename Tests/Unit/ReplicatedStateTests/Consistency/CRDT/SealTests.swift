@@ -75,7 +75,7 @@ struct SealTests {
         for _ in 0..<10 { network.tick() }
         #expect(network.isConverged)
         for replica in network.replicas {
-            #expect(replica.store.shown() == [.setField("h", field: "lost", "2")])
+            #expect(replica.store.visibleContents() == [.setField("h", field: "lost", "2")])
         }
     }
 
@@ -100,7 +100,7 @@ struct SealTests {
         for _ in 0..<3 { network.tick() }
         #expect(network.isConverged)
         for replica in network.replicas {
-            #expect(replica.store.shown() == ["a", "b", "c"].map { .addMember("s", $0) })
+            #expect(replica.store.visibleContents() == ["a", "b", "c"].map { .addMember("s", $0) })
         }
     }
 
@@ -114,7 +114,7 @@ struct SealTests {
             for _ in 0..<3 { network.tick() }
             let left = network.replicas[3].store.replica.hash
             network.replace(3, ModelReplica(UInt64(100 + round)))
-            network.replicas[round % 3].store.leave(left)
+            network.replicas[round % 3].store.removeReplica(left)
         }
         network.lost = 0
         for _ in 0..<40 { network.tick() }
@@ -144,7 +144,7 @@ struct SealTests {
         for round in 0..<40 {
             let left = network.replicas[3].store.replica.hash
             network.replace(3, ModelReplica(UInt64(100 + round)))
-            network.replicas[0].store.leave(left)
+            network.replicas[0].store.removeReplica(left)
             network.tick()
             network.write(3, .setString("x", ByteString("\(round)")))
             for _ in 0..<5 { network.tick() }
@@ -174,13 +174,13 @@ struct SealTests {
         let left = network.replicas[2].store.replica
         network.handle(0, .peerDown(ModelNetwork.id(2)))
         network.handle(1, .peerDown(ModelNetwork.id(2)))
-        network.replicas[0].store.leave(left.hash)
+        network.replicas[0].store.removeReplica(left.hash)
         for _ in 0..<5 { network.tick() }
-        #expect(network.replicas[0].store.closed.map(\.replica) == [left])
+        #expect(network.replicas[0].store.departedReplicas.map(\.replica) == [left])
         network.parts = [0, 0, 1]
         for _ in 0..<8 { network.tick() }
         #expect(network.replicas[0].keyspace.string("k") == "v")
-        #expect(network.replicas[0].store.hasAll(of: left))
+        #expect(network.replicas[0].store.hasAllChanges(of: left))
         #expect(network.replicas[0].store.version == network.replicas[1].store.version)
     }
 }
@@ -227,7 +227,8 @@ extension SealTests {
         let isConverged = network.isConverged
         #expect(isConverged && network.refusals == [])
         #expect(network.replicas[1].keyspace.string("first") == "v")
-        #expect(network.replicas.allSatisfy { $0.store.closed.isEmpty && $0.store.early.count == 0 })
+        #expect(
+            network.replicas.allSatisfy { $0.store.departedReplicas.isEmpty && $0.store.early.count == 0 })
     }
 }
 

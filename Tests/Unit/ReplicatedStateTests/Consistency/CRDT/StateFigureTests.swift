@@ -33,7 +33,7 @@ private struct Churn {
         if number % 2 == 0 {
             let name = network.replicas[3].store.replica
             network.replace(3, ModelReplica(UInt64(1_000 + number)))
-            network.replicas[number % 3].store.leave(name.hash)
+            network.replicas[number % 3].store.removeReplica(name.hash)
         } else {
             try network.restart(number / 2 % 3)
         }

@@ -25,10 +25,10 @@ struct StateFuzzTests {
                 _ = try other.store.merge(state, at: ModelReplica.time(other.now))
                 merged += 1
                 // The store still works on its contents.
-                _ = other.store.shown()
+                _ = other.store.visibleContents()
                 _ = other.store.commit([.deleteAll], at: ModelReplica.time(other.now))
-                other.store.settle()
-                _ = StateRanges(other.store).hash(of: .whole)
+                other.store.collectGarbage()
+                _ = StateRangeHashes(other.store).hash(of: .whole)
             } catch { refused += 1 }
         }
         #expect(refused > 100)
@@ -78,12 +78,15 @@ struct StateFuzzTests {
         let digest = GossipMessage.Digest(
             group: StateGroup([UInt8](repeating: 5, count: 16)), replica: replica, version: version,
             wantsAnswer: true, number: 4, birth: HybridTime(raw: 1 << 40), lastSeal: HybridTime(raw: 9),
-            closed: [Closing(replica: replica, isRemoved: false), Closing(replica: other, isRemoved: true)],
+            closed: [
+                DepartedReplica(replica: replica, isRemoved: false),
+                DepartedReplica(replica: other, isRemoved: true),
+            ],
             seals: [Seal(replica: other, counter: 5, by: Dot(replica, 12))])
         let ranges = [
-            RangeQuestion(range: .whole, hash: nil),
-            RangeQuestion(range: KeyRange(depth: 3, prefix: 0xABC), hash: 8),
-            RangeQuestion(range: KeyRange(depth: 16, prefix: .max), hash: 0),
+            RangeHashQuery(range: .whole, hash: nil),
+            RangeHashQuery(range: KeyRange(depth: 3, prefix: 0xABC), hash: 8),
+            RangeHashQuery(range: KeyRange(depth: 16, prefix: .max), hash: 0),
         ]
         let messages: [GossipMessage] = [
             .digest(digest), .rangesAsked(session: 1, round: 2, ranges),

@@ -17,7 +17,7 @@ struct ModelNetwork {
     /// Directed routes that lose every message: see `way`.
     var deaf: Set<Int> = []
     var refusals: [GossipRefusal] = []
-    var doubtful: [DoubtfulValues] = []
+    var doubtful: [PossiblyDeletedValues] = []
     var byteCount = 0
     var messageCount = 0
     var largest = 0
@@ -93,8 +93,8 @@ struct ModelNetwork {
         let name = ReplicaID(hash: old.hash, epoch: old.epoch + 1)
         var replica = ModelReplica(name.hash, epoch: name.epoch)
         replica.store = try ReplicatedStore(replica: name, hash: ModelReplica.hash, restoring: state)
-        replica.store.restored()
-        if keepsKeyspaces { replica.keyspace.apply(replica.store.shown()) }
+        replica.store.finishRestoring()
+        if keepsKeyspaces { replica.keyspace.apply(replica.store.visibleContents()) }
         replace(index, replica)
     }
 
@@ -150,11 +150,11 @@ struct StateGossipTests {
         network.deliver()
         let before = network.messageCount
         network.write(0, .setString("k", "v"))
-        #expect(network.gossips[0].acknowledgements(of: 1, store: network.replicas[0].store) == 0)
+        #expect(network.gossips[0].acknowledgementCount(of: 1, store: network.replicas[0].store) == 0)
         network.deliver()
         #expect(network.isConverged)
         #expect(network.messageCount - before == 4)
-        #expect(network.gossips[0].acknowledgements(of: 1, store: network.replicas[0].store) == 2)
+        #expect(network.gossips[0].acknowledgementCount(of: 1, store: network.replicas[0].store) == 2)
     }
 
     @Test("loss, doubling and reordering are made good", arguments: 0..<UInt64(5))

@@ -109,8 +109,10 @@ struct StateTransferTests {
         network.parts = [0, 0, 1]
         network.write(1, .delete("k"))
         network.deliver()
-        let ranges = network.replicas.map { StateRanges($0.store) }
-        #expect(network.replicas[1].store.shown() == [] && network.replicas[2].store.shown() != [])
+        let ranges = network.replicas.map { StateRangeHashes($0.store) }
+        #expect(
+            network.replicas[1].store.visibleContents() == []
+                && network.replicas[2].store.visibleContents() != [])
         #expect(ranges[1].hash(of: .whole) != ranges[2].hash(of: .whole))
     }
 
@@ -142,8 +144,8 @@ struct StateTransferTests {
         restored.now = old.now
         restored.store = try ReplicatedStore(
             replica: restored.store.replica, hash: ModelReplica.hash, restoring: state)
-        restored.store.restored()
-        restored.keyspace.apply(restored.store.shown())
+        restored.store.finishRestoring()
+        restored.keyspace.apply(restored.store.visibleContents())
         #expect(restored.keyspace == old.keyspace)
         #expect(restored.store.stateHash() == old.store.stateHash())
         #expect(restored.store.version == old.store.version)

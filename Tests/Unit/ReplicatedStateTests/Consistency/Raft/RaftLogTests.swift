@@ -30,9 +30,9 @@ struct RaftLogTests {
     func laterRecordCounts() {
         var persistentState = PersistentState()
         let records = [(1, 1), (2, 3), (3, 3), (2, 2)] as [(UInt64, UInt64)]
-        let areTaken = records.map { persistentState.add(.entry(index: $0, entry($1))) }
+        let areTaken = records.map { persistentState.replay(.entry(index: $0, entry($1))) }
         #expect(areTaken.allSatisfy { $0 } && persistentState.entries.map(\.term) == [1, 2])
-        let isGapTaken = persistentState.add(.entry(index: 4, entry(3)))
+        let isGapTaken = persistentState.replay(.entry(index: 4, entry(3)))
         #expect(!isGapTaken)
     }
 
@@ -56,10 +56,10 @@ struct RaftLogTests {
                 core.receive(
                     .init(term: term, .requestVoteReply(.init(isPreVote: isPreVote, isGranted: true))),
                     from: ids[1], at: now)
-                core.persisted(through: term * 10, at: now)
+                core.handlePersisted(through: term * 10, at: now)
             }
             let isLeading = core.isLeader
-            let last = core.last
+            let last = core.lastPosition
             #expect(isLeading && last == RaftPosition(index: 3, term: 4))
             for (index, commit) in [(2, expected), (3, 3)] as [(UInt64, UInt64)] {
                 core.receive(

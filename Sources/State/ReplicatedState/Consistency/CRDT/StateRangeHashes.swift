@@ -26,7 +26,7 @@ struct KeyRange: Hashable, Comparable, Sendable {
     var first: UInt64 { depth == 0 ? 0 : prefix << shift }
     var last: UInt64 { depth == 0 ? .max : first | ((1 << shift) &- 1) }
 
-    var parts: [KeyRange] {
+    var subranges: [KeyRange] {
         (0..<16).map { KeyRange(depth: depth + 1, prefix: prefix << 4 | $0) }
     }
 
@@ -42,7 +42,7 @@ struct KeyRange: Hashable, Comparable, Sendable {
 }
 
 /// A copy of a store, indexed so that the hash of any key range can be computed quickly.
-struct StateRanges: Sendable {
+struct StateRangeHashes: Sendable {
     /// A range of at most this many keys is sent rather than compared further.
     static let takenMaximum = 8
 
@@ -91,22 +91,23 @@ struct StateRanges: Sendable {
 
     func keys(in range: KeyRange) -> [ByteString] { positions(of: range).map { keys[$0].key } }
 
-    func answer(_ question: RangeQuestion) -> RangeAnswer {
+    func answer(_ question: RangeHashQuery) -> RangeHashReply {
         guard let hash = question.hash else { return .taken }
         let positions = positions(of: question.range)
         if sums[positions.upperBound] &- sums[positions.lowerBound] == hash { return .equal }
-        return positions.count <= StateRanges.takenMaximum || question.range.depth >= KeyRange.depthMaximum
+        return positions.count <= StateRangeHashes.takenMaximum
+            || question.range.depth >= KeyRange.depthMaximum
             ? .taken : .split
     }
 }
 
-struct RangeQuestion: Hashable, Sendable {
+struct RangeHashQuery: Hashable, Sendable {
     var range: KeyRange
     /// The sender's hash of the range, or nil to request the whole range without comparing it.
     var hash: UInt64?
 }
 
-enum RangeAnswer: UInt8, Hashable, Sendable {
+enum RangeHashReply: UInt8, Hashable, Sendable {
     case equal = 0
     case split, taken
 }
@@ -116,25 +117,25 @@ struct RangeComparison: Sendable {
     /// The maximum number of range questions in one message.
     static let questionsMaximum = 3_000
 
-    let own: StateRanges
+    let own: StateRangeHashes
     private(set) var round: UInt64 = 0
-    private(set) var asked: [RangeQuestion] = []
+    private(set) var asked: [RangeHashQuery] = []
     private var waiting: [KeyRange] = [.whole]
     private(set) var taken: [KeyRange] = []
 
-    init(_ own: StateRanges) {
+    init(_ own: StateRangeHashes) {
         self.own = own
-        ask()
+        prepareNextRound()
     }
 
     /// Whether every range question has been answered.
     var isFinished: Bool { asked.isEmpty }
 
-    private mutating func ask() {
+    private mutating func prepareNextRound() {
         let isTooFine = taken.count + waiting.count > Limits.reconciledRangesMaximum
         asked = waiting.prefix(RangeComparison.questionsMaximum).map { range in
             let isAllWanted = isTooFine || own.count(in: range) == 0
-            return RangeQuestion(range: range, hash: isAllWanted ? nil : own.hash(of: range))
+            return RangeHashQuery(range: range, hash: isAllWanted ? nil : own.hash(of: range))
         }
         waiting.removeFirst(asked.count)
         round += 1
@@ -142,7 +143,7 @@ struct RangeComparison: Sendable {
 
     /// Processes the peer's answers and prepares the next round of questions. Returns false if the answers are invalid for the
     /// current round.
-    mutating func receive(_ answers: [RangeAnswer], round: UInt64) -> Bool {
+    mutating func receive(_ answers: [RangeHashReply], round: UInt64) -> Bool {
         guard round == self.round, answers.count == asked.count, !isFinished else { return false }
         for (question, answer) in zip(asked, answers) {
             switch answer {
@@ -151,28 +152,28 @@ struct RangeComparison: Sendable {
             case .split:
                 // A range at the maximum depth can't be split.
                 guard question.range.depth < KeyRange.depthMaximum else { return false }
-                waiting += question.range.parts
+                waiting += question.range.subranges
             }
         }
-        ask()
+        prepareNextRound()
         return true
     }
 
     /// Returns the part of the peer's state that needn't be transferred, because it equals the local state.
-    func held() -> HeldState { HeldState(own: own.store, taken: taken.sorted()) }
+    func unchangedState() -> UnchangedPeerState { UnchangedPeerState(own: own.store, taken: taken.sorted()) }
 }
 
-struct HeldState: Sendable {
+struct UnchangedPeerState: Sendable {
     @Boxed private(set) var own: ReplicatedStore
     /// The key ranges that the peer transfers, sorted and disjoint.
     let taken: [KeyRange]
 
     func entry(of key: ByteString) -> Entry? {
-        guard let entry = own.entries[key], !isTaken(key) else { return nil }
+        guard let entry = own.entries[key], !isInTransferredRange(key) else { return nil }
         return entry
     }
 
-    private func isTaken(_ key: ByteString) -> Bool {
+    private func isInTransferredRange(_ key: ByteString) -> Bool {
         let hash = KeyRange.hash(of: key)
         var low = 0
         var high = taken.count

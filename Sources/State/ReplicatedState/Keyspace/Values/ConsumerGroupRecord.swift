@@ -8,7 +8,7 @@
 //   its records, not on their order; see `StreamGroup`.
 
 /// A single record of a consumer group's state. A nil value removes the record.
-enum GroupRecord {
+enum ConsumerGroupRecord {
     /// The group delivers the entries after this ID. `read` is the number of entries read up to it.
     case start(EntryID, read: Int64?)
     /// The highest delivered ID, used when deliveries don't move the group's start (under eventual consistency).
@@ -20,13 +20,13 @@ enum GroupRecord {
     case done(EntryID, fingerprint: UInt64?)
 
     /// Returns whether a name in a stream identifies a group record rather than an entry.
-    static func isName(_ name: ByteString) -> Bool { name.count > 16 }
+    static func isRecordName(_ name: ByteString) -> Bool { name.count > 16 }
 
     func mutation(of key: ByteString, _ group: ByteString) -> Mutation {
         var (name, value) = (CompactWriter(), CompactWriter())
         func write(_ kind: UInt8, _ id: EntryID = .least) {
             name.byte(kind)
-            name.id(id)
+            name.writeEntryID(id)
             name.string(group)
         }
         switch self {
@@ -36,7 +36,7 @@ enum GroupRecord {
         case .progress(let position):
             write(2)
             guard let position else { break }
-            value.id(position.id)
+            value.writeEntryID(position.id)
             value.signed(position.read)
         case .consumer(let consumer, let seen):
             write(3)
@@ -59,16 +59,19 @@ enum GroupRecord {
     }
 
     /// Decodes a group record. An unreadable value is treated as a removal. Returns nil if the name is malformed or of an unknown kind.
-    static func read(_ bytes: ByteString, _ content: ByteString?) -> (group: ByteString, GroupRecord)? {
+    static func decode(_ bytes: ByteString, _ content: ByteString?) -> (
+        group: ByteString, ConsumerGroupRecord
+    )? {
         var (name, value) = (CompactReader(bytes.bytes), CompactReader(content?.bytes ?? []))
-        guard let kind = try? name.byte(), let id = try? name.id(), let group = try? name.string() else {
+        guard let kind = try? name.byte(), let id = try? name.readEntryID(), let group = try? name.string()
+        else {
             return nil
         }
-        let record: GroupRecord
+        let record: ConsumerGroupRecord
         switch kind {
         case 1: record = .start(id, read: try? value.signed())
         case 2 where id == .least:
-            record = .progress(try? StreamGroup.Position(id: value.id(), read: value.signed()))
+            record = .progress(try? StreamGroup.Position(id: value.readEntryID(), read: value.signed()))
         case 3 where id == .least:
             guard let consumer = try? name.string() else { return nil }
             record = .consumer(consumer, seen: try? value.signed())
@@ -84,7 +87,7 @@ enum GroupRecord {
     }
 
     /// The record with its timestamp zeroed, so that digests are equal wherever the same commands ran.
-    var withoutTime: GroupRecord {
+    var withoutTime: ConsumerGroupRecord {
         switch self {
         case .consumer(let name, _?): return .consumer(name, seen: 0)
         case .delivery(let id, var delivery?):
@@ -97,23 +100,23 @@ enum GroupRecord {
 
 extension Mutation {
     /// Whether the mutation changes a consumer group, which WATCH ignores.
-    var isOfConsumerGroup: Bool {
+    var changesConsumerGroup: Bool {
         switch self {
-        case .setEntry(_, let name, _), .removeEntry(_, let name): GroupRecord.isName(name)
+        case .setEntry(_, let name, _), .removeEntry(_, let name): ConsumerGroupRecord.isRecordName(name)
         default: false
         }
     }
 }
 
 extension CompactWriter {
-    mutating func id(_ id: EntryID) {
-        fixed(id.milliseconds)
-        fixed(id.sequence)
+    mutating func writeEntryID(_ id: EntryID) {
+        fixedUInt64(id.milliseconds)
+        fixedUInt64(id.sequence)
     }
 }
 
 extension CompactReader {
-    mutating func id() throws(CompactError) -> EntryID {
-        EntryID(milliseconds: try fixed(), sequence: try fixed())
+    mutating func readEntryID() throws(CompactError) -> EntryID {
+        EntryID(milliseconds: try fixedUInt64(), sequence: try fixedUInt64())
     }
 }

@@ -3,7 +3,7 @@
 import Primitives
 
 /// A batch of consecutive requests from one client, forwarded to the Raft leader.
-package struct GroupCalls: Hashable, Sendable {
+package struct ForwardedCalls: Hashable, Sendable {
     package struct Call: Hashable, Sendable {
         package var words: [ByteString]
         /// The commands that EXEC runs, in which case `words` holds the watched keys. Nil for a single command in `words`.
@@ -23,26 +23,28 @@ package struct GroupCalls: Hashable, Sendable {
         out.unsigned(UInt64(calls.count))
         for call in calls {
             out.byte(call.transaction == nil ? 0 : call.isDisturbed ? 3 : 1)
-            out.strings(call.words)
+            out.writeStrings(call.words)
             guard let transaction = call.transaction else { continue }
             out.unsigned(UInt64(transaction.count))
-            for words in transaction { out.strings(words) }
+            for words in transaction { out.writeStrings(words) }
         }
     }
 
     init(from reader: inout CompactReader) throws(CompactError) {
         version = try reader.byte()
         guard version == 2 || version == 3 else { throw .unknown(what: "RESP", value: UInt64(version)) }
-        database = try reader.database()
+        database = try reader.readDatabase()
         calls = []
         for _ in 0..<(try reader.count(of: "calls", least: 2)) {
-            let flags = try reader.flags(2)
+            let flags = try reader.readFlags(2)
             guard flags != 2 else { throw .unknown(what: "flags", value: 2) }
-            var call = Call(words: try reader.strings())
+            var call = Call(words: try reader.readStrings())
             call.isDisturbed = flags == 3
             if flags > 0 {
                 var transaction: [[ByteString]] = []
-                for _ in 0..<(try reader.count(of: "calls")) { transaction.append(try reader.words()) }
+                for _ in 0..<(try reader.count(of: "calls")) {
+                    transaction.append(try reader.readCommandWords())
+                }
                 call.transaction = transaction
             } else if call.words.isEmpty {
                 throw .notCanonical(at: reader.offset)
@@ -59,9 +61,9 @@ package struct GroupCalls: Hashable, Sendable {
 }
 
 /// The leader's answer to one client.
-package struct GroupAnswer: Hashable, Sendable {
+package struct ForwardedCallsReply: Hashable, Sendable {
     /// The keys on which the last call has blocked. The call must be sent again once one of them has data.
-    package struct Waiting: Hashable, Sendable {
+    package struct BlockedCall: Hashable, Sendable {
         var keys: [ByteString]
         var kind: Value.Kind
         /// The timeout in milliseconds, or 0 for none.
@@ -72,7 +74,7 @@ package struct GroupAnswer: Hashable, Sendable {
     package var database: Int
     /// A reply for each call, except for the last call if it blocks.
     package var replies: [[UInt8]]
-    package var waiting: Waiting?
+    package var waiting: BlockedCall?
 
     func encode(into out: inout CompactWriter) {
         out.byte(waiting == nil ? 0 : 1)
@@ -83,24 +85,24 @@ package struct GroupAnswer: Hashable, Sendable {
             out.bytes += reply
         }
         guard let waiting else { return }
-        out.strings(waiting.keys)
+        out.writeStrings(waiting.keys)
         out.byte(waiting.kind.rawValue)
         out.unsigned(UInt64(waiting.timeout))
     }
 
     init(from reader: inout CompactReader) throws(CompactError) {
-        let waits = try reader.flags(1) == 1
-        database = try reader.database()
+        let waits = try reader.readFlags(1) == 1
+        database = try reader.readDatabase()
         replies = []
         for _ in 0..<(try reader.count(of: "replies")) {
-            replies.append(try reader.take(try reader.count(of: "bytes")))
+            replies.append(try reader.readBytes(try reader.count(of: "bytes")))
         }
         guard waits else { return }
-        let keys = try reader.strings()
+        let keys = try reader.readStrings()
         let code = try reader.byte()
         guard let kind = Value.Kind(rawValue: code) else { throw .unknown(what: "type", value: UInt64(code)) }
         let timeout = try reader.unsigned()
-        waiting = Waiting(keys: keys, kind: kind, timeout: Int64(clamping: timeout))
+        waiting = BlockedCall(keys: keys, kind: kind, timeout: Int64(clamping: timeout))
     }
 
     init(database: Int, replies: [[UInt8]]) {
@@ -110,14 +112,14 @@ package struct GroupAnswer: Hashable, Sendable {
 }
 
 extension CompactWriter {
-    mutating func strings(_ strings: some Collection<ByteString>) {
+    mutating func writeStrings(_ strings: some Collection<ByteString>) {
         unsigned(UInt64(strings.count))
         for string in strings { self.string(string) }
     }
 }
 
 extension CompactReader {
-    fileprivate mutating func database() throws(CompactError) -> Int {
+    fileprivate mutating func readDatabase() throws(CompactError) -> Int {
         let database = Int(try byte())
         guard database < Limits.stateDatabases else {
             throw .unknown(what: "database", value: UInt64(database))
@@ -125,8 +127,8 @@ extension CompactReader {
         return database
     }
 
-    fileprivate mutating func words() throws(CompactError) -> [ByteString] {
-        let words = try strings()
+    fileprivate mutating func readCommandWords() throws(CompactError) -> [ByteString] {
+        let words = try readStrings()
         guard !words.isEmpty else { throw .notCanonical(at: offset) }
         return words
     }

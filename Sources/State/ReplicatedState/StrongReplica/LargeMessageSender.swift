@@ -14,7 +14,7 @@
 import Primitives
 
 /// The sending side of a flow-controlled queue for large messages to one replica.
-struct GroupLane {
+struct LargeMessageSender {
     private var messages: [[UInt8]] = []
     /// The number of bytes of the first message that are already sent.
     private var offset = 0
@@ -36,7 +36,7 @@ struct GroupLane {
     }
 
     /// Handles the receiver's acknowledgement of all bytes up to `position`, and adjusts the window.
-    mutating func took(_ position: UInt64, at now: MonotonicTime) {
+    mutating func acknowledge(_ position: UInt64, at now: MonotonicTime) {
         guard position > taken, position <= sent else { return }
         taken = position
         movedAt = now
@@ -50,7 +50,7 @@ struct GroupLane {
     }
 
     /// Returns the next piece to send, or nil if the queue is empty or the window is full.
-    mutating func next(at now: MonotonicTime) -> [UInt8]? {
+    mutating func nextPiece(at now: MonotonicTime) -> [UInt8]? {
         guard let message = messages.first else { return nil }
         if sent - taken >= window {
             // Reopen the window after a timeout, because lost pieces are never acknowledged.
@@ -61,7 +61,7 @@ struct GroupLane {
         }
         let end = min(message.count, offset + Limits.groupPartBytes)
         var piece: [UInt8] = [
-            StrongReplica.Message.piece, (end < message.count ? 1 : 0) | (offset == 0 ? 2 : 0),
+            StrongReplica.MessageKind.piece, (end < message.count ? 1 : 0) | (offset == 0 ? 2 : 0),
         ]
         piece.reserveCapacity(end - offset + 10)
         piece.appendBigEndian(sent)
@@ -79,8 +79,8 @@ struct GroupLane {
     }
 }
 
-/// The receiving side of a `GroupLane`, which reassembles large messages from their pieces.
-struct GroupArrival {
+/// The receiving side of a `LargeMessageSender`, which reassembles large messages from their pieces.
+struct LargeMessageReceiver {
     /// The bytes of an incomplete message.
     private var bytes: [UInt8] = []
     private var next: UInt64 = 0
@@ -95,7 +95,7 @@ struct GroupArrival {
         case endless
     }
 
-    mutating func take(_ piece: [UInt8]) -> Outcome {
+    mutating func receivePiece(_ piece: [UInt8]) -> Outcome {
         guard piece.count >= 10 else { return .incomplete }
         let position = piece[2..<10].reduce(0) { $0 << 8 | UInt64($1) }
         if piece[1] & 2 != 0 {
@@ -126,7 +126,7 @@ struct GroupArrival {
     mutating func acknowledgement() -> [UInt8]? {
         guard next != told else { return nil }
         told = next
-        var answer = [StrongReplica.Message.taken]
+        var answer = [StrongReplica.MessageKind.taken]
         answer.appendBigEndian(next)
         return answer
     }

@@ -12,13 +12,13 @@
 import Glibc
 import ReplicatedState
 
-package enum GroupFile {
+package enum RaftGroupFile {
     package static let name = "group"
 
     private static let nobody = "-"
     private static let begun = "begun"
 
-    package enum Beginning: Equatable {
+    package enum StartupRole: Equatable {
         /// This replica founds the group with this ID, unless its directory already has a group.
         case founds(UInt64)
         case joins
@@ -32,54 +32,54 @@ package enum GroupFile {
     ///   - parent: the directory that contains the replicas' directories.
     ///   - replica: the name of the starting replica.
     ///   - mayFound: whether this host knows no other hosts.
-    package static func beginning(
+    package static func startupRole(
         in parent: String, of replica: [UInt8], mayFound: Bool
-    ) throws(StateDirectoryError) -> Beginning {
-        try change(parent) { (group, founder) in
+    ) throws(StateDirectoryError) -> StartupRole {
+        try updateFile(parent) { (group, founder) in
             guard let group else {
                 guard mayFound else { return (.unknown, nil) }
-                let new = random()
+                let new = randomGroupID()
                 return (.founds(new), (new, hexadecimal(replica)))
             }
             if founder == hexadecimal(replica) { return (.founds(group), nil) }
             if founder == begun { return (.joins, nil) }
             // Become the founder if there is none or its directory was deleted, because any group that it began is lost too.
-            guard founder == nobody || !isThere(founder, in: parent) else { return (.joins, nil) }
+            guard founder == nobody || !replicaExists(founder, in: parent) else { return (.joins, nil) }
             return (.founds(group), (group, hexadecimal(replica)))
         }
     }
 
     /// Records that the group is on its founder's disk.
-    package static func confirm(in parent: String) throws(StateDirectoryError) {
-        _ = try change(parent) { (group, founder) in
+    package static func confirmFounded(in parent: String) throws(StateDirectoryError) {
+        _ = try updateFile(parent) { (group, founder) in
             (.unknown, group.flatMap { founder == begun ? nil : ($0, begun) })
         }
     }
 
     /// Lets the next replica that starts on this host found a group. Returns false if a group exists.
-    package static func allow(in parent: String) throws(StateDirectoryError) -> Bool {
-        try change(parent) { (group, _) in
-            group == nil ? (.unknown, (random(), nobody)) : (.joins, nil)
+    package static func allowFounding(in parent: String) throws(StateDirectoryError) -> Bool {
+        try updateFile(parent) { (group, _) in
+            group == nil ? (.unknown, (randomGroupID(), nobody)) : (.joins, nil)
         } == .unknown
     }
 
     /// Creates a new group whose first replica's files are written in advance, and returns its ID.
     ///
     /// - Parameter write: writes those files, given the group's ID.
-    package static func begin<Failure: Error>(
+    package static func createGroup<Failure: Error>(
         in parent: String, _ write: (UInt64) throws(Failure) -> Void
     ) throws -> UInt64 {
-        let group = random()
+        let group = randomGroupID()
         try write(group)
-        _ = try change(parent) { (_, _) in (.unknown, (group, begun)) }
+        _ = try updateFile(parent) { (_, _) in (.unknown, (group, begun)) }
         return group
     }
 
     // MARK: Reading and writing the file
 
-    private static func change(
-        _ parent: String, _ decide: (UInt64?, String) -> (Beginning, (UInt64, String)?)
-    ) throws(StateDirectoryError) -> Beginning {
+    private static func updateFile(
+        _ parent: String, _ decide: (UInt64?, String) -> (StartupRole, (UInt64, String)?)
+    ) throws(StateDirectoryError) -> StartupRole {
         let path = "\(parent)/\(name)"
         let file = open(path, O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0o600)
         guard file >= 0 else { throw StateDirectoryError("open(\(path))") }
@@ -114,7 +114,7 @@ package enum GroupFile {
         return beginning
     }
 
-    private static func isThere(_ replica: String, in parent: String) -> Bool {
+    private static func replicaExists(_ replica: String, in parent: String) -> Bool {
         guard let entries = opendir(parent) else { return true }
         defer { closedir(entries) }
         while let entry = readdir(entries) {
@@ -134,7 +134,7 @@ package enum GroupFile {
         return false
     }
 
-    private static func random() -> UInt64 {
+    private static func randomGroupID() -> UInt64 {
         var random = SystemRandomNumberGenerator()
         return UInt64.random(in: 1 ... .max, using: &random)
     }

@@ -1,7 +1,7 @@
 /// A paged double-ended queue of a list's elements. Copies share the pages that neither of them changes.
 ///
 /// No page is empty, and all but the first and the last are full.
-struct Ring: Sendable {
+struct PagedDeque: Sendable {
     struct Page: Sendable {
         fileprivate var elements: ContiguousArray<ByteString> = []
         fileprivate var bytes = 0
@@ -45,42 +45,44 @@ struct Ring: Sendable {
 
     @inline(__always)
     private func locate(_ index: Int) -> (page: Int, position: Int) {
-        let behind = index - size(0)
-        return behind < 0 ? (0, index) : (1 + behind / Ring.pageSize, behind % Ring.pageSize)
+        let behind = index - elementCount(0)
+        return behind < 0 ? (0, index) : (1 + behind / PagedDeque.pageSize, behind % PagedDeque.pageSize)
     }
 
     @inline(__always)
-    private func size(_ page: Int) -> Int { pages[page].elements.count }
+    private func elementCount(_ page: Int) -> Int { pages[page].elements.count }
 
     // MARK: Single elements
 
     mutating func append(_ element: ByteString) {
-        if pages.isEmpty || size(pages.count - 1) == Ring.pageSize { pages.append(Page()) }
-        add(element, pages.count - 1, size(pages.count - 1))
+        if pages.isEmpty || elementCount(pages.count - 1) == PagedDeque.pageSize { pages.append(Page()) }
+        insertIntoPage(element, pages.count - 1, elementCount(pages.count - 1))
     }
 
     mutating func prepend(_ element: ByteString) {
-        if pages.isEmpty || size(0) == Ring.pageSize { pages.insert(Page(), at: 0) }
-        add(element, 0, 0)
+        if pages.isEmpty || elementCount(0) == PagedDeque.pageSize { pages.insert(Page(), at: 0) }
+        insertIntoPage(element, 0, 0)
     }
 
-    mutating func popFirst() -> ByteString { take(0, 0) }
+    mutating func popFirst() -> ByteString { removeFromPage(0, 0) }
 
-    mutating func popLast() -> ByteString { take(pages.count - 1, size(pages.count - 1) - 1) }
+    mutating func popLast() -> ByteString {
+        removeFromPage(pages.count - 1, elementCount(pages.count - 1) - 1)
+    }
 
     /// Inserts an element before `index` (0 ... count). Full pages on the shorter side each shift one element to their neighbour.
     mutating func insert(_ element: ByteString, at index: Int) {
         if index == count { return append(element) }
         var (page, position) = locate(index)
-        add(element, page, position)
+        insertIntoPage(element, page, position)
         let isToHead = index < count / 2
-        while size(page) > Ring.pageSize {
-            let extra = take(page, isToHead ? 0 : Ring.pageSize)
+        while elementCount(page) > PagedDeque.pageSize {
+            let extra = removeFromPage(page, isToHead ? 0 : PagedDeque.pageSize)
             page += isToHead ? -1 : 1
             if page < 0 { return prepend(extra) }
             if page == pages.count { return append(extra) }
-            position = isToHead ? size(page) : 0
-            add(extra, page, position)
+            position = isToHead ? elementCount(page) : 0
+            insertIntoPage(extra, page, position)
         }
     }
 
@@ -88,25 +90,25 @@ struct Ring: Sendable {
         var (page, position) = locate(index)
         let last = pages.count - 1
         let isFromHead = index < count / 2
-        _ = take(page, position)
+        _ = removeFromPage(page, position)
         while page > 0, page < last {
             let other = isFromHead ? page - 1 : page + 1
-            position = isFromHead ? size(other) - 1 : 0
-            add(pages[other].elements[position], page, isFromHead ? 0 : size(page))
-            _ = take(other, position)
+            position = isFromHead ? elementCount(other) - 1 : 0
+            insertIntoPage(pages[other].elements[position], page, isFromHead ? 0 : elementCount(page))
+            _ = removeFromPage(other, position)
             page = other
         }
     }
 
-    private mutating func add(_ element: ByteString, _ page: Int, _ index: Int) {
+    private mutating func insertIntoPage(_ element: ByteString, _ page: Int, _ index: Int) {
         count += 1
         elementBytes += element.count
         pages[page].insert(element, at: index)
     }
 
-    private mutating func take(_ page: Int, _ index: Int) -> ByteString {
+    private mutating func removeFromPage(_ page: Int, _ index: Int) -> ByteString {
         let element = pages[page].remove(at: index)
-        if size(page) == 0 { pages.remove(at: page) }
+        if elementCount(page) == 0 { pages.remove(at: page) }
         count -= 1
         elementBytes -= element.count
         return element
@@ -130,10 +132,10 @@ struct Ring: Sendable {
         var left = range.count
         var whole = 0
         while whole < pages.count, case let page = isAtHead ? whole : pages.count - 1 - whole,
-            size(page) <= left
+            elementCount(page) <= left
         {
-            left -= size(page)
-            count -= size(page)
+            left -= elementCount(page)
+            count -= elementCount(page)
             elementBytes -= pages[page].bytes
             whole += 1
         }

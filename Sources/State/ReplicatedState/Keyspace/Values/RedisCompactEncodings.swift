@@ -1,17 +1,19 @@
 // Readers of Redis's compact encodings of small collections (listpack.c, ziplist.c, intset.c, lzf_d.c).
 
-enum CompactList {
+enum RedisCompactEncodings {
     typealias BadData = DumpPayload.BadData
 
-    private static func number(_ bytes: [UInt8], _ index: Int, _ width: Int) throws(BadData) -> UInt64 {
+    private static func readUnsigned(_ bytes: [UInt8], _ index: Int, _ width: Int) throws(BadData) -> UInt64 {
         guard index >= 0, index + width <= bytes.count else { throw BadData() }
         return (0..<width).reversed().reduce(0) { $0 << 8 | UInt64(bytes[index + $1]) }
     }
 
     /// Reads a signed little-endian integer of `width` bytes, and returns it as decimal text.
-    private static func integer(_ bytes: [UInt8], _ index: Int, _ width: Int) throws(BadData) -> ByteString {
+    private static func readSignedAsText(_ bytes: [UInt8], _ index: Int, _ width: Int) throws(BadData)
+        -> ByteString
+    {
         let shift = UInt64(64 - width * 8)
-        let number = Int64(bitPattern: try number(bytes, index, width) << shift) >> Int64(shift)
+        let number = Int64(bitPattern: try readUnsigned(bytes, index, width) << shift) >> Int64(shift)
         return ByteString(DecimalText.bytes(of: number))
     }
 
@@ -23,8 +25,9 @@ enum CompactList {
     // MARK: Listpack
 
     /// Decodes a listpack: the total size (4 bytes), the element count (2 bytes; 65,535 means unknown), the elements, and 0xFF.
-    static func listpack(_ bytes: [UInt8]) throws(BadData) -> [ByteString] {
-        guard bytes.count >= 7, try number(bytes, 0, 4) == UInt64(bytes.count), bytes.last == 0xFF else {
+    static func decodeListpack(_ bytes: [UInt8]) throws(BadData) -> [ByteString] {
+        guard bytes.count >= 7, try readUnsigned(bytes, 0, 4) == UInt64(bytes.count), bytes.last == 0xFF
+        else {
             throw BadData()
         }
         var elements: [ByteString] = []
@@ -33,16 +36,16 @@ enum CompactList {
             let (element, width) = try listpackElement(bytes, position)
             elements.append(element)
             // Also skip the length that follows each element for backward traversal, which has 7 bits per byte.
-            position += width + lengthWidth(width)
+            position += width + backLengthSize(width)
         }
-        let count = try number(bytes, 4, 2)
+        let count = try readUnsigned(bytes, 4, 2)
         guard position == bytes.count - 1, count == 65_535 || count == UInt64(elements.count) else {
             throw BadData()
         }
         return elements
     }
 
-    static func lengthWidth(_ count: Int) -> Int {
+    static func backLengthSize(_ count: Int) -> Int {
         if count <= 127 { return 1 }
         if count < 16_383 { return 2 }
         if count < 2_097_151 { return 3 }
@@ -60,19 +63,19 @@ enum CompactList {
             let count = Int(first & 0x3F)
             return (try slice(bytes, index + 1, count), 1 + count)
         case 0xC0..<0xE0:
-            let number = Int64(first & 0x1F) << 8 | Int64(try number(bytes, index + 1, 1))
+            let number = Int64(first & 0x1F) << 8 | Int64(try readUnsigned(bytes, index + 1, 1))
             let signed = number >= 4096 ? number - 8192 : number
             return (ByteString(DecimalText.bytes(of: signed)), 2)
         case 0xE0..<0xF0:
-            let count = Int(first & 0x0F) << 8 | Int(try number(bytes, index + 1, 1))
+            let count = Int(first & 0x0F) << 8 | Int(try readUnsigned(bytes, index + 1, 1))
             return (try slice(bytes, index + 2, count), 2 + count)
         case 0xF0:
-            let count = Int(try number(bytes, index + 1, 4))
+            let count = Int(try readUnsigned(bytes, index + 1, 4))
             return (try slice(bytes, index + 5, count), 5 + count)
-        case 0xF1: return (try integer(bytes, index + 1, 2), 3)
-        case 0xF2: return (try integer(bytes, index + 1, 3), 4)
-        case 0xF3: return (try integer(bytes, index + 1, 4), 5)
-        case 0xF4: return (try integer(bytes, index + 1, 8), 9)
+        case 0xF1: return (try readSignedAsText(bytes, index + 1, 2), 3)
+        case 0xF2: return (try readSignedAsText(bytes, index + 1, 3), 4)
+        case 0xF3: return (try readSignedAsText(bytes, index + 1, 4), 5)
+        case 0xF4: return (try readSignedAsText(bytes, index + 1, 8), 9)
         default: throw BadData()
         }
     }
@@ -80,8 +83,9 @@ enum CompactList {
     // MARK: Ziplist
 
     /// Decodes a ziplist: the total size (4 bytes), the last element's offset (4 bytes), the count (2 bytes), the elements, and 0xFF.
-    static func ziplist(_ bytes: [UInt8]) throws(BadData) -> [ByteString] {
-        guard bytes.count >= 11, try number(bytes, 0, 4) == UInt64(bytes.count), bytes.last == 0xFF else {
+    static func decodeZiplist(_ bytes: [UInt8]) throws(BadData) -> [ByteString] {
+        guard bytes.count >= 11, try readUnsigned(bytes, 0, 4) == UInt64(bytes.count), bytes.last == 0xFF
+        else {
             throw BadData()
         }
         var elements: [ByteString] = []
@@ -94,7 +98,7 @@ enum CompactList {
             elements.append(element)
             position += width
         }
-        let count = try number(bytes, 8, 2)
+        let count = try readUnsigned(bytes, 8, 2)
         guard position == bytes.count - 1, count == 65_535 || count == UInt64(elements.count) else {
             throw BadData()
         }
@@ -108,16 +112,16 @@ enum CompactList {
         switch first {
         case 0..<0x40: return (try slice(bytes, index + 1, Int(first)), 1 + Int(first))
         case 0x40..<0x80:
-            let count = Int(first & 0x3F) << 8 | Int(try number(bytes, index + 1, 1))
+            let count = Int(first & 0x3F) << 8 | Int(try readUnsigned(bytes, index + 1, 1))
             return (try slice(bytes, index + 2, count), 2 + count)
         case 0x80:
-            let count = Int(UInt32(try number(bytes, index + 1, 4)).byteSwapped)
+            let count = Int(UInt32(try readUnsigned(bytes, index + 1, 4)).byteSwapped)
             return (try slice(bytes, index + 5, count), 5 + count)
-        case 0xC0: return (try integer(bytes, index + 1, 2), 3)
-        case 0xD0: return (try integer(bytes, index + 1, 4), 5)
-        case 0xE0: return (try integer(bytes, index + 1, 8), 9)
-        case 0xF0: return (try integer(bytes, index + 1, 3), 4)
-        case 0xFE: return (try integer(bytes, index + 1, 1), 2)
+        case 0xC0: return (try readSignedAsText(bytes, index + 1, 2), 3)
+        case 0xD0: return (try readSignedAsText(bytes, index + 1, 4), 5)
+        case 0xE0: return (try readSignedAsText(bytes, index + 1, 8), 9)
+        case 0xF0: return (try readSignedAsText(bytes, index + 1, 3), 4)
+        case 0xFE: return (try readSignedAsText(bytes, index + 1, 1), 2)
         case 0xF1...0xFD: return (ByteString(DecimalText.bytes(of: Int64(first & 0x0F) - 1)), 1)
         default: throw BadData()
         }
@@ -126,13 +130,13 @@ enum CompactList {
     // MARK: Intset
 
     /// Decodes an intset: the width of each integer (4 bytes), their count (4 bytes), and the sorted integers.
-    static func intset(_ bytes: [UInt8]) throws(BadData) -> [ByteString] {
-        let width = try number(bytes, 0, 4)
-        let count = try number(bytes, 4, 4)
+    static func decodeIntset(_ bytes: [UInt8]) throws(BadData) -> [ByteString] {
+        let width = try readUnsigned(bytes, 0, 4)
+        let count = try readUnsigned(bytes, 4, 4)
         guard [2, 4, 8].contains(width), UInt64(bytes.count) == 8 + width * count else { throw BadData() }
         var elements: [ByteString] = []
         for index in 0..<Int(count) {
-            elements.append(try integer(bytes, 8 + index * Int(width), Int(width)))
+            elements.append(try readSignedAsText(bytes, 8 + index * Int(width), Int(width)))
         }
         return elements
     }
@@ -140,7 +144,7 @@ enum CompactList {
     // MARK: LZF
 
     /// Decompresses LZF data to `count` bytes. The data consists of literals and back-references of up to 8 KiB.
-    static func unpacked(_ bytes: [UInt8], count: Int) throws(BadData) -> [UInt8] {
+    static func decompressLZF(_ bytes: [UInt8], count: Int) throws(BadData) -> [UInt8] {
         var out: [UInt8] = []
         var position = 0
         while position < bytes.count {
@@ -153,10 +157,10 @@ enum CompactList {
             }
             var length = control >> 5
             if length == 7 {
-                length += Int(try number(bytes, position, 1))
+                length += Int(try readUnsigned(bytes, position, 1))
                 position += 1
             }
-            let distance = ((control & 31) << 8 | Int(try number(bytes, position, 1))) + 1
+            let distance = ((control & 31) << 8 | Int(try readUnsigned(bytes, position, 1))) + 1
             position += 1
             guard distance <= out.count, out.count + length + 2 <= count else { throw BadData() }
             for _ in 0..<length + 2 { out.append(out[out.count - distance]) }

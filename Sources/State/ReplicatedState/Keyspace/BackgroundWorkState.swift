@@ -79,11 +79,11 @@ struct KeyLock {
             keys = nil
             return
         }
-        if let key = Keyspace.resolve(stored)?.key { keys?.insert(key) }
+        if let key = Keyspace.decodeMutationKey(stored)?.key { keys?.insert(key) }
     }
 
     /// Returns whether the lock blocks a read or write of `key`. A nil key means any key.
-    func holds(_ key: ByteString?, writes: Bool) -> Bool {
+    func blocksAccess(_ key: ByteString?, writes: Bool) -> Bool {
         guard writes || holdsReads else { return false }
         guard let key, let keys else { return true }
         return keys.contains(key)
@@ -91,7 +91,7 @@ struct KeyLock {
 }
 
 /// A keyspace's bookkeeping for background jobs.
-struct LargeWork {
+struct BackgroundWorkState {
     /// The number of elements from which work runs in the background. `Int.max` disables background jobs.
     var threshold = Int.max
     /// Whether the consumer of the recorded mutations supports `LargeChange`.
@@ -106,8 +106,8 @@ struct LargeWork {
     var batch: UInt64 = 2
 
     /// The keys locked by the command that is running in a job, and by the replicated store's job.
-    var commandLock: KeyLock? { didSet { noteLocks() } }
-    var storeLock: KeyLock? { didSet { noteLocks() } }
+    var commandLock: KeyLock? { didSet { updateLocksKeys() } }
+    var storeLock: KeyLock? { didSet { updateLocksKeys() } }
     var holdsWriters = false
     private(set) var locksKeys = false
 
@@ -116,14 +116,15 @@ struct LargeWork {
 
     var isEnabled: Bool { threshold != .max }
 
-    private mutating func noteLocks() { locksKeys = commandLock != nil || storeLock != nil }
+    private mutating func updateLocksKeys() { locksKeys = commandLock != nil || storeLock != nil }
 
-    func holds(_ key: ByteString?, writes: Bool) -> Bool {
-        commandLock?.holds(key, writes: writes) == true || storeLock?.holds(key, writes: writes) == true
+    func blocksAccess(_ key: ByteString?, writes: Bool) -> Bool {
+        commandLock?.blocksAccess(key, writes: writes) == true
+            || storeLock?.blocksAccess(key, writes: writes) == true
     }
 
     /// Releases the last reference to a value on another thread.
-    mutating func free(_ value: Any) { if isEnabled { garbage.append(value) } }
+    mutating func freeInBackground(_ value: Any) { if isEnabled { garbage.append(value) } }
 
     mutating func takeJobs() -> [BackgroundJob] {
         if !garbage.isEmpty {
@@ -140,13 +141,13 @@ struct LargeWork {
 extension Keyspace {
     /// Frees a removed value in the background if it has enough `elements` to be large.
     @inline(__always)
-    mutating func discard(_ value: @autoclosure () -> Any, elements: Int) {
+    mutating func freeInBackgroundIfLarge(_ value: @autoclosure () -> Any, elements: Int) {
         guard elements >= large.threshold else { return }
-        large.free(value())
+        large.freeInBackground(value())
         if isRecording { large.elements += elements }
     }
 
-    func recordsAsOne(_ elements: Int) -> Bool {
+    func shouldRecordAsLargeChange(_ elements: Int) -> Bool {
         elements >= large.threshold && large.isUnderstood && isRecording
     }
 
@@ -163,17 +164,17 @@ extension Keyspace {
             var scratch = Keyspace(seed: 0)
             scratch.settings = settings
             scratch.mutationBytesMaximum = .max
-            scratch.recordWhole(frozen, under: target)
+            scratch.recordFullValue(frozen, under: target)
             return scratch.mutations
         }
-        record(change, elements: value.pieces)
+        record(change, elements: value.storedElementCount)
     }
 
     /// Returns whether the command is large enough to run in a background job. A command calls this before it changes or replies
     /// anything, and must return if the result is true.
     ///
     /// Transactions, scripts and commands under strong consistency are never deferred.
-    mutating func defers(touching elements: Int) -> Bool {
+    mutating func deferIfLarge(touching elements: Int) -> Bool {
         large.isDeferred = elements >= large.threshold && mayWait && !isInScript && settings.hasReplicas
         return large.isDeferred
     }

@@ -9,7 +9,7 @@
 
 import Primitives
 
-package struct GroupTrouble: Hashable, Sendable {
+package struct RaftGroupProblem: Hashable, Sendable {
     package enum Kind: String, Sendable {
         /// The state is available, but has only two replicas and becomes unavailable if either is down.
         case pair
@@ -40,52 +40,54 @@ package struct GroupTrouble: Hashable, Sendable {
     }
 
     /// Whether the problem makes the state unavailable.
-    package var stops: Bool { kind != .pair }
+    package var makesStateUnavailable: Bool { kind != .pair }
     /// Whether the problem is permanent, so that waiting won't resolve it.
-    var isFinal: Bool { kind == .copied || kind == .outdated }
-    var sentence: String { "\(text): \(fix)" }
+    var isPermanent: Bool { kind == .copied || kind == .outdated }
+    var messageWithFix: String { "\(text): \(fix)" }
 }
 
-extension GroupTrouble {
-    fileprivate static let pair = GroupTrouble(
+extension RaftGroupProblem {
+    fileprivate static let pair = RaftGroupProblem(
         kind: .pair, text: "the state has two replicas, and is unavailable if either is down",
         fix: "start a third replica, or a witness (--consistency witness) on a third machine")
 }
 
 extension StrongReplica {
     /// Diagnoses the Raft group once a second, and notifies the owner when the diagnosis changes.
-    mutating func lookAtGroup(at now: Now) {
+    mutating func checkGroupHealth(at now: Now) {
         guard now.monotonic >= nextCheck, let core else { return }
         nextCheck = now.monotonic + .seconds(1)
-        let found = trouble(of: core)
+        let found = diagnose(of: core)
         if found?.kind != suspicion?.kind {
             suspicion = found
             suspectedAt = now.monotonic
         }
         // Wait three seconds before reporting, because an election or connecting at startup takes a moment.
-        let isSure = found?.stops == true && suspectedAt + .seconds(3) <= now.monotonic
+        let isSure = found?.makesStateUnavailable == true && suspectedAt + .seconds(3) <= now.monotonic
         // Clear the report immediately once the state is available again.
-        let next = isSure || isLasting(at: now) ? found : found?.stops == true ? trouble : nil
+        let next =
+            isSure || isProblemPersistent(at: now)
+            ? found : found?.makesStateUnavailable == true ? trouble : nil
         if next != trouble {
             trouble = next
             effects.append(.troubled(next))
             if next == nil { toldTrouble = nil }
         }
-        guard let trouble, trouble == found, isLasting(at: now) else { return }
-        if trouble.isFinal { refuseAll(trouble) }
+        guard let trouble, trouble == found, isProblemPersistent(at: now) else { return }
+        if trouble.isPermanent { failAllPendingRequests(trouble) }
         guard !settings.isGuest, toldTrouble != trouble.kind else { return }
         toldTrouble = trouble.kind
-        effects.append(.told(trouble.sentence))
+        effects.append(.told(trouble.messageWithFix))
     }
 
     /// Whether the problem no longer counts as transient.
-    private func isLasting(at now: Now) -> Bool {
+    private func isProblemPersistent(at now: Now) -> Bool {
         suspicion?.kind == .outdated || suspectedAt + Limits.groupTroubleTimeout <= now.monotonic
     }
 
-    private func trouble(of core: RaftCore) -> GroupTrouble? {
+    private func diagnose(of core: RaftCore) -> RaftGroupProblem? {
         if isOutdated {
-            return GroupTrouble(
+            return RaftGroupProblem(
                 kind: .outdated,
                 text:
                     "this replica's directory is older than the messages it has sent,"
@@ -94,15 +96,15 @@ extension StrongReplica {
                     "stop this replica, move \(settings.directory) away and restart it: it will resync"
                     + " from the other replicas")
         }
-        guard core.leader == nil else { return isPair(core.members) ? .pair : nil }
+        guard core.leader == nil else { return isPairWithoutWitness(core.members) ? .pair : nil }
         let members = core.members
         let present = peers.compactMap(\.node) + [core.id]
         let electors = members.voters + (members.witness.map { [$0] } ?? [])
         let count = electors.count { present.contains($0) }
-        let isKnown = present.contains { members.all.contains($0) }
-        let hasOthers = present.contains { $0 != core.id && members.all.contains($0) }
+        let isKnown = present.contains { members.allMembers.contains($0) }
+        let hasOthers = present.contains { $0 != core.id && members.allMembers.contains($0) }
         if !hasOthers, peers.contains(where: \.isForeign) {
-            return GroupTrouble(
+            return RaftGroupProblem(
                 kind: .divided,
                 text: "the state is unavailable: the reachable replicas belong to another group, as"
                     + " after `mesh state recover`",
@@ -111,14 +113,14 @@ extension StrongReplica {
                     + " group and use its data")
         }
         if members.voters.isEmpty || settings.core.isWitness && !hasOthers {
-            return GroupTrouble(
+            return RaftGroupProblem(
                 kind: .alone, text: "the state is unavailable: no replica with the data is reachable",
                 fix: "start a replica that has the data; for a new state, run `mesh state init"
                     + " \(settings.workload)` on one host")
         }
         let recover = "stop this replica and run `mesh state recover \(settings.workload)`"
         if !isKnown {
-            return GroupTrouble(
+            return RaftGroupProblem(
                 kind: .copied,
                 text:
                     "the state is unavailable: this replica's directory was copied or restored from a"
@@ -129,39 +131,39 @@ extension StrongReplica {
         let needed = electors.count / 2 + 1
         let there = "\(count) of \(electors.count) voting replicas \(count == 1 ? "is" : "are") reachable"
         guard count < needed else {
-            return GroupTrouble(
+            return RaftGroupProblem(
                 kind: .leaderless, text: "the state is unavailable: \(there), but there is no leader",
                 fix: "see the replicas' logs (mesh status \(settings.workload) shows the directories)")
         }
-        return GroupTrouble(
+        return RaftGroupProblem(
             kind: .minority, text: "the state is unavailable: \(there), but a quorum needs \(needed)",
             fix: "restart the other replicas; if they are permanently lost, \(recover)")
     }
 
-    private func isPair(_ members: RaftMembership) -> Bool {
+    private func isPairWithoutWitness(_ members: RaftMembership) -> Bool {
         members.voters.count == 2 && members.witness == nil && members.learners.isEmpty
             && members.isVoter(settings.core.id) && !settings.isGuest && !peers.contains(where: \.isGuest)
     }
 
     /// Fails the requests that wait for a group which can't recover by itself.
-    private mutating func refuseAll(_ trouble: GroupTrouble) {
+    private mutating func failAllPendingRequests(_ trouble: RaftGroupProblem) {
         for (number, callers) in asked.sorted(by: { $0.key < $1.key }) {
-            core?.abandon(number)
-            refuse(callers, trouble)
+            core?.abandonRequest(number)
+            failClients(callers, trouble)
         }
-        for (_, readers) in reading.sorted(by: { $0.key < $1.key }) { refuse(readers, trouble) }
+        for (_, readers) in reading.sorted(by: { $0.key < $1.key }) { failClients(readers, trouble) }
         asked = [:]
         reading = [:]
     }
 
-    private mutating func refuse(_ clients: [ClientID], _ trouble: GroupTrouble) {
-        for client in clients { server.refuse(client, "NOREPLICAS " + trouble.sentence) }
+    private mutating func failClients(_ clients: [ClientID], _ trouble: RaftGroupProblem) {
+        for client in clients { server.failPendingRequests(client, "NOREPLICAS " + trouble.messageWithFix) }
     }
 
     /// Rejects this turn's requests if they can never be answered. Returns whether it rejected them.
-    mutating func refuseInVain(_ askings: [GroupAsking], at now: Now) -> Bool {
-        guard let trouble, trouble.isFinal, isLasting(at: now) else { return false }
-        refuse(askings.map(\.client), trouble)
+    mutating func rejectIfUnanswerable(_ askings: [RaftClientRequest], at now: Now) -> Bool {
+        guard let trouble, trouble.isPermanent, isProblemPersistent(at: now) else { return false }
+        failClients(askings.map(\.client), trouble)
         return true
     }
 }

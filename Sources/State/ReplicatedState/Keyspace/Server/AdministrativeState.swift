@@ -1,7 +1,7 @@
 import Primitives
 
 /// The server's state for administrative commands. Ordinary commands don't access it while `isGuarded` is false.
-final class Administration {
+final class AdministrativeState {
     // MARK: State loaded from the catalog
 
     /// The ACL users by name. The default user is included only while it differs from `AccessUser.unrestricted`.
@@ -34,7 +34,7 @@ final class Administration {
 }
 
 /// The server's access to clocks and randomness. The defaults are for simulations, in which commands take no time.
-package struct StateSystem: Sendable {
+package struct StateSystemServices: Sendable {
     /// Returns monotonic time in nanoseconds. Called once for each command.
     package var clock: @convention(c) () -> UInt64 = { 0 }
     /// Returns the system and user CPU time of the process, in microseconds.
@@ -47,36 +47,36 @@ package struct StateSystem: Sendable {
 
 extension StateServer {
     /// Returns the value of the numeric setting `name`, or 0 if it isn't set to a number.
-    func setting(_ name: String) -> Int {
+    func integerSetting(_ name: String) -> Int {
         Int(configuration.remembered.first { $0.name == name }?.value.integer ?? 0)
     }
 
     /// Updates the flags that every command checks, from the users, monitors, pause and settings.
-    mutating func settleGuards() {
+    mutating func updateCommandGuards() {
         let isMonitored = !administration.monitors.isEmpty
         // Keep checking permissions once any user has existed, because a request may be in flight when the last user is removed.
         if !administration.users.isEmpty { administration.hasHadUsers = true }
         isGuarded = isMonitored || administration.hasHadUsers || administration.pause != nil
-        observedDuration = isMonitored ? 0 : min(slowDuration, latencyDuration)
+        observedDuration = isMonitored ? 0 : min(slowLogThreshold, latencyThreshold)
         let look = administration.nextIdleLook ?? now.monotonic
-        administration.nextIdleLook = setting("timeout") > 0 ? look : nil
+        administration.nextIdleLook = integerSetting("timeout") > 0 ? look : nil
         alarm = .earlier(administration.pause?.end, administration.nextIdleLook)
     }
 
     /// Handles the `alarm` timer: ends an expired CLIENT PAUSE, and closes idle connections.
-    mutating func ring() {
+    mutating func handleAlarm() {
         if let pause = administration.pause, pause.end <= now.monotonic { endPause() }
         if let look = administration.nextIdleLook, look <= now.monotonic {
             administration.nextIdleLook = now.monotonic + .seconds(1)
-            let timeout = MonotonicTime.Duration.seconds(UInt64(setting("timeout")))
+            let timeout = MonotonicTime.Duration.seconds(UInt64(integerSetting("timeout")))
             for id in clients.keys.sorted() {
                 guard let client = clients[id], now.monotonic - client.lastUse.monotonic > timeout,
                     client.blocked == nil, client.subscriptions == 0, !client.isMonitor, !client.isStalled,
                     client.isHungry
                 else { continue }
-                closeSoon(client)
+                closeAfterOutput(client)
             }
         }
-        settleGuards()
+        updateCommandGuards()
     }
 }
